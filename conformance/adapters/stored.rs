@@ -7,7 +7,7 @@ use futures_lite::future::poll_once;
 
 use super::config;
 use crate::adapter::gossip_core::{Key, Value};
-use crate::adapter::{LeaveError, NotStored, Store, restore, spawn};
+use crate::adapter::{CloseError, LeaveError, NotStored, Store, restore, spawn};
 
 /// Only a failing test reaches this timeout.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -77,6 +77,7 @@ fn a_stopped_node_reports_a_failed_commit() {
         handle.join().await.unwrap();
         let lost = handle.faults().store.unwrap();
         assert!(lost.contains("removed"), "{lost}");
-        assert_eq!(handle.leave_and_wait().await, Err(LeaveError::Store(lost)));
+        let left = handle.leave_and_wait().await;
+        assert_eq!(left, Err(LeaveError::Store(CloseError::Removed)));
     });
 }

@@ -28,7 +28,7 @@ pub use convergence::Convergence;
 pub use durations::Durations;
 pub use faults::Faults;
 pub use items::{
-    Answer, LeaveError, MapCopy, MapUpdate, MemberFilter, Message, NameTaken, NotReady,
+    Answer, CloseError, LeaveError, MapCopy, MapUpdate, MemberFilter, Message, NameTaken, NotReady,
     NotReplicated, Query, QueryOutcome, RequestError, SendError,
 };
 pub use paging::{read_bounded_page, read_page};

@@ -162,6 +162,13 @@ spec:
               protocol: TCP
             - name: http
               containerPort: 7980
+          # No probe is answered while the store is verified or repaired. This allows ten minutes.
+          startupProbe:
+            httpGet:
+              path: /livez
+              port: http
+            periodSeconds: 2
+            failureThreshold: 300
           # Restarts an agent that hangs.
           livenessProbe:
             httpGet:

@@ -75,10 +75,10 @@ pub use gossip_core::{JsonError, adapter::JsonWatch};
 pub use gossip_net::Tls;
 
 pub use gossip_core::adapter::{
-    Answer, Blocking, Config, Durations, Faults, LeaveError, MapCopy, MapPage, MapUpdate, MapWatch,
-    MemberFilter, MemberStateWatch, MemberWithState, Message, NameTaken, NoAgreement, NotReady,
-    NotReplicated, PageWatch, Query, QueryOutcome, RequestError, SendError, SpawnError, StateView,
-    StateWatch,
+    Answer, Blocking, CloseError, Config, Durations, Faults, LeaveError, MapCopy, MapPage,
+    MapUpdate, MapWatch, MemberFilter, MemberStateWatch, MemberWithState, Message, NameTaken,
+    NoAgreement, NotReady, NotReplicated, PageWatch, Query, QueryOutcome, RequestError, SendError,
+    SpawnError, StateView, StateWatch,
 };
 pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
 #[cfg(feature = "store")]

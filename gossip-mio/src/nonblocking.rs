@@ -45,11 +45,11 @@ use gossip_core::adapter::transport::Transport;
 use gossip_core::host::Host;
 
 pub use crate::{
-    Answer, Config, Faults, LeaveError, MapCopy, MapPage, MapUpdate, MapWatch, MemberFilter,
-    MemberStateWatch, MemberWithState, Message, NameTaken, NoAgreement, NotReady, NotReplicated,
-    PageWatch, Query, QueryOutcome, RequestError, Ring, SendError, SpawnError, StateView,
-    StateWatch, StreamLimits, StreamStatistics, Tls, TlsCause, TlsError, TlsFailure, TlsFiles,
-    TlsStatus, TransportKind, TransportStats, gossip_core, transport,
+    Answer, CloseError, Config, Faults, LeaveError, MapCopy, MapPage, MapUpdate, MapWatch,
+    MemberFilter, MemberStateWatch, MemberWithState, Message, NameTaken, NoAgreement, NotReady,
+    NotReplicated, PageWatch, Query, QueryOutcome, RequestError, Ring, SendError, SpawnError,
+    StateView, StateWatch, StreamLimits, StreamStatistics, Tls, TlsCause, TlsError, TlsFailure,
+    TlsFiles, TlsStatus, TransportKind, TransportStats, gossip_core, transport,
 };
 #[cfg(feature = "store")]
 pub use crate::{NotStored, OpenError, Store};

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Instant, SystemTime};
 
 use gossip_core::Node;
+use gossip_core::adapter::CloseError;
 use gossip_core::host::Storage;
 use gossip_net::Clock;
 use gossip_net::transport::{Datagrams, Transport};
@@ -324,7 +325,7 @@ impl Storage for Store {
         None
     }
 
-    fn close(&self) -> Option<String> {
-        None
+    fn close(&self) -> Result<(), CloseError> {
+        Ok(())
     }
 }

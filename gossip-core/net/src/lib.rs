@@ -75,12 +75,12 @@ pub use gossip_core;
 #[cfg(feature = "encryption")]
 pub use gossip_core::SecretKey;
 pub use gossip_core::adapter::{
-    Answer, Clock, Config, Counter, Durations, Faults, LeaveError, MapCopy, MapPage, MapUpdate,
-    MapView, MapWatch, MemberFilter, MemberStateWatch, MemberWithState, Message, NameTaken, Next,
-    NoAgreement, NotReady, NotReplicated, PageWatch, Query, QueryOutcome, RequestError, SendError,
-    SharedSet, SpawnError, StateView, StateWatch, StreamLimits, StreamStatistics, TlsCause,
-    TlsError, TlsFailure, TlsFiles, TlsStatus, TransportKind, TransportStats, WriteError,
-    transport,
+    Answer, Clock, CloseError, Config, Counter, Durations, Faults, LeaveError, MapCopy, MapPage,
+    MapUpdate, MapView, MapWatch, MemberFilter, MemberStateWatch, MemberWithState, Message,
+    NameTaken, Next, NoAgreement, NotReady, NotReplicated, PageWatch, Query, QueryOutcome,
+    RequestError, SendError, SharedSet, SpawnError, StateView, StateWatch, StreamLimits,
+    StreamStatistics, TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus, TransportKind,
+    TransportStats, WriteError, transport,
 };
 pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
 pub use gossip_core::placement::Ring;

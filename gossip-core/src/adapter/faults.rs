@@ -15,11 +15,8 @@ pub struct Faults {
     pub receive: u64,
     /// The seed names whose latest lookup failed, each with the error.
     pub unresolved: Vec<(String, String)>,
-    /// The error of the store's latest commit, if it failed. If the node has stopped, that commit's
-    /// data is lost.
-    ///
-    /// After a stop, this can instead be the error of the last checkpoint, which starts with
-    /// "the journal was not emptied". The store then still holds every write.
+    /// The error of the store's latest commit, if it failed. Once the node has stopped, this is the
+    /// text of the [`CloseError`](super::CloseError) that `leave_and_wait` returns, if any.
     pub store: Option<String>,
     /// Datagrams that the node did not send, because its host had lost the advertised address and
     /// they would have crossed another network.

@@ -332,17 +332,35 @@ pub enum NotReplicated {
     Refused(#[from] CommandError),
 }
 
+/// The reason why a store was not closed cleanly.
+///
+/// If several apply, this is the first in the order of the variants.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CloseError {
+    /// The file was removed, replaced or emptied while it was open. The next start finds none of
+    /// the writes, not even the acknowledged ones.
+    #[error("the store file was removed or replaced while in use")]
+    Removed,
+    /// The last commit failed with this error. Its changes, which were never acknowledged, may be
+    /// lost.
+    #[error("the last changes could not be stored: {0}")]
+    Commit(String),
+    /// The last checkpoint failed with this error. The journal still holds every write, but
+    /// releases before 0.10.0 refuse the store until it has been opened and closed again.
+    #[error("the journal was not emptied: {0}")]
+    Checkpoint(String),
+}
+
 /// The reason why a node did not stop cleanly, and may have lost data. It has stopped in any case.
 ///
 /// If several apply, this is the first in the order of the variants.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LeaveError {
-    /// The store was not closed cleanly. Holds the error of its last commit, whose changes are
-    /// lost, or that of its last checkpoint, which loses nothing. The latter starts with "the
-    /// journal was not emptied".
+    /// The store was not closed cleanly. The error says what is lost.
     #[error("the node's store was not closed cleanly: {0}")]
-    Store(String),
+    Store(CloseError),
     /// The event loop failed or was dropped. Holds its error.
     #[error("the node failed before it had stopped: {0}")]
     EventLoop(String),

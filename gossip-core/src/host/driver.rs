@@ -1,5 +1,6 @@
 //! The event loop's side of a host: datagrams, timers, fault counts and shutdown.
 
+use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -16,6 +17,7 @@ use super::stalls::Stalls;
 use super::state::{Host, Phase, State};
 use super::waiters::Interest;
 use super::waits::Waiter;
+use crate::adapter::items::CloseError;
 use crate::adapter::transport::Datagrams;
 use crate::base::logging::{log, log_limited};
 use crate::base::time::Instant;
@@ -240,9 +242,10 @@ impl Driver {
 
     fn end(&self, outcome: io::Result<()>) {
         let store = self.host.lock().store.take();
-        let failure = store.and_then(|store| store.close());
+        let failure = store.and_then(|store| store.close().err());
         let mut state = self.host.lock();
-        state.faults.store = failure;
+        state.faults.store = failure.as_ref().map(CloseError::to_string);
+        state.close_error = failure;
         let panic = || io::Error::other("a call on one of the node's handles panicked");
         let error = outcome.err().or_else(|| state.has_panicked.then(panic));
         state.phase = Phase::Ended(error.map(Arc::new));

@@ -18,7 +18,7 @@ impl Host {
     pub async fn left(&self) -> Result<HandOver, LeaveError> {
         let ended = self.ended().await;
         let state = self.lock();
-        if let Some(error) = &state.faults.store {
+        if let Some(error) = &state.close_error {
             return Err(LeaveError::Store(error.clone()));
         }
         ended.map_err(|error| LeaveError::EventLoop(error.to_string()))?;

@@ -10,6 +10,7 @@ use core::task::{Context, Poll, Waker};
 use core::time::Duration;
 
 use crate::adapter::faults::Faults;
+use crate::adapter::items::CloseError;
 use crate::adapter::spawn::SpawnError;
 use crate::adapter::transport::Monitor;
 use crate::base::time::Instant;
@@ -68,7 +69,9 @@ pub trait Storage: Debug + Send + Sync {
     fn poll_stored(&self, cx: &Context<'_>, batch: u64) -> Poll<Option<()>>;
     /// The error of the latest commit, if it failed.
     fn failure(&self) -> Option<String>;
-    /// Commits the queued batches and closes the store. Blocks on the disk, and returns the error
-    /// if the last commit or the last checkpoint failed.
-    fn close(&self) -> Option<String>;
+    /// Commits the queued batches and closes the store. Blocks on the disk.
+    ///
+    /// # Errors
+    /// [`CloseError`] says what is lost.
+    fn close(&self) -> Result<(), CloseError>;
 }

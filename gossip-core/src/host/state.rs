@@ -22,7 +22,7 @@ use crate::adapter::clock::Clock;
 use crate::adapter::convergence::Convergence;
 use crate::adapter::durations::Durations;
 use crate::adapter::faults::Faults;
-use crate::adapter::items::NameTaken;
+use crate::adapter::items::{CloseError, NameTaken};
 use crate::api::command::{Command, CommandError};
 use crate::base::time::{Instant, UnixTime};
 use crate::node::{Node, ReplicationWait, StateWatcher};
@@ -62,6 +62,7 @@ pub(super) struct State {
     /// Whether a panic under the lock may have left the node inconsistent.
     pub(super) has_panicked: bool,
     pub(super) faults: Faults,
+    pub(super) close_error: Option<CloseError>,
     pub(super) last_turn: Instant,
     pub(super) lag: Durations,
     pub(super) convergence: Convergence,
@@ -110,6 +111,7 @@ impl Host {
             phase: Phase::Running,
             has_panicked: false,
             faults: Faults::default(),
+            close_error: None,
             last_turn: Instant::ORIGIN,
             lag: Durations::default(),
             convergence: Convergence::default(),

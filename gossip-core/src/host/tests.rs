@@ -19,6 +19,7 @@ use std::time::SystemTime;
 use std::{thread_local, vec};
 
 use super::*;
+use crate::adapter::items::CloseError;
 use crate::adapter::transport::Datagrams;
 use crate::base::key_value::Value;
 use crate::base::time::Instant;
@@ -96,11 +97,11 @@ impl Storage for FullDisk {
     fn failure(&self) -> Option<String> {
         Some("disk full".into())
     }
-    fn close(&self) -> Option<String> {
+    fn close(&self) -> Result<(), CloseError> {
         if let Some(waker) = self.on_close.lock().unwrap().take() {
             waker.wake();
         }
-        self.failure()
+        Err(CloseError::Commit("disk full".into()))
     }
 }
 
@@ -226,7 +227,7 @@ fn a_flush_that_can_never_succeed_ends_with_the_node() {
     driver.finish(Ok(()));
     assert_eq!(wakeups.load(SeqCst), 1);
     assert_eq!(poll(flush, probe(&host, &wakeups)), Poll::Ready(None));
-    assert_eq!(host.faults().store.as_deref(), Some("disk full"));
+    assert!(host.faults().store.unwrap().ends_with("disk full"));
 }
 
 #[test]

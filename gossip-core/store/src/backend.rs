@@ -7,8 +7,11 @@
 //! - While pages are in doubt, only [`Shared::repair`] writes to the file. Whichever of them are
 //!   evicted, the file is therefore one that a power loss could have left.
 //! - The *receipt*, a checksum of redb's header, is written only after a sync of that header has
-//!   succeeded, and never for a tree that has yet to be verified. If it matches, no page of the tree
-//!   is in doubt, whichever process wrote last.
+//!   succeeded, and never for a tree that has yet to be verified. If it matches, no process that
+//!   wrote the tree has left a page of it in doubt.
+//! - A copy of the file has the receipt too, but its own writeback may have failed. An opening
+//!   therefore removes the receipt before the sync that would report this, and trusts it only for
+//!   pages that it cannot compare with the disk.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -24,7 +27,8 @@ use crate::size::{PAGE_SIZE, REGION_HEADER_PAGES, to_u64, to_usize};
 const HEADER_MAGIC: &[u8] = b"redb";
 
 /// The receipt covers the bytes before it. redb uses only the first 320 bytes of their page.
-const RECEIPT_OFFSET: u64 = 512;
+pub(crate) const RECEIPT_OFFSET: u64 = 512;
+pub(crate) const RECEIPT_SIZE: u64 = 4;
 
 /// The pages that are compared with the disk at once.
 const COMPARED_PAGES: u64 = 256;
@@ -54,6 +58,13 @@ struct State {
     unreadable: BTreeSet<u64>,
     /// The error of the latest failed sync, until it is taken for the log.
     sync_error: Option<String>,
+}
+
+/// What to assume about pages that cannot be compared with the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Uncompared {
+    Durable,
+    InDoubt,
 }
 
 fn page_numbers(bytes: Range<u64>) -> Range<u64> {
@@ -107,8 +118,8 @@ impl Shared {
         self.state().sync_error.take()
     }
 
-    /// Makes the cache agree with the disk, unless the receipt shows that the tree is durable. Call it
-    /// before reading the tree, because an earlier process may have seen a sync fail.
+    /// Makes the cache agree with the disk. Call it before reading the tree, because an earlier
+    /// process may have seen a sync fail.
     pub(crate) fn repair_at_opening(&self) -> Result<(), Error> {
         let len = self.len()?;
         if len < PAGE_SIZE {
@@ -122,26 +133,21 @@ impl Shared {
             return Ok(());
         }
         let mut state = self.state();
+        let has_receipt = rest.starts_with(&receipt(header));
+        // The sync reports an error only once, and this process may end right after it.
+        if has_receipt {
+            let void = receipt(header).map(|byte| !byte);
+            self.inner.write(RECEIPT_OFFSET, &void)?;
+        }
         // This takes a writeback error that no process has seen yet. Its pages are merely in doubt.
         if let Err(error) = self.inner.sync_data() {
             state.sync_error = Some(error.to_string());
-        }
-        if rest.starts_with(&receipt(header)) {
+        } else if has_receipt && self.pages_in_doubt(len, Uncompared::Durable).is_empty() {
+            self.write_receipt();
             return Ok(());
         }
-        for start in (0..len).step_by(to_usize(COMPARED_PAGES * PAGE_SIZE)) {
-            let end = len.min(start + COMPARED_PAGES * PAGE_SIZE);
-            let stored = self
-                .medium
-                .as_ref()
-                .and_then(|it| it.read_uncached(start..end));
-            let mut stored = stored
-                .as_deref()
-                .unwrap_or_default()
-                .chunks(to_usize(PAGE_SIZE));
-            for page in page_numbers(start..end) {
-                self.rewrite(&mut state, page, stored.next())?;
-            }
+        for page in self.pages_in_doubt(len, Uncompared::InDoubt) {
+            self.rewrite(&mut state, page)?;
         }
         self.inner.sync_data()?;
         // Some file systems serve a direct read from the cache, which hides a difference. This must
@@ -158,8 +164,10 @@ impl Shared {
     pub(crate) fn repair(&self) -> Result<(), Error> {
         let mut state = self.state();
         if state.needs_repair {
-            for page in state.unsynced.clone() {
-                self.rewrite(&mut state, page, None)?;
+            let mut pages = state.unsynced.clone();
+            pages.retain(|page| !self.is_stored(*page, None));
+            for page in pages {
+                self.rewrite(&mut state, page)?;
             }
             self.inner.sync_data()?;
             state.unsynced.clear();
@@ -168,22 +176,67 @@ impl Shared {
         Ok(())
     }
 
-    /// Writes a page again as a read returns it, unless the disk is known to hold that: `stored`, or a
-    /// hole. A needless write can take space, for example from a snapshot of the file.
-    fn rewrite(&self, state: &mut State, page: u64, stored: Option<&[u8]>) -> Result<(), Error> {
+    /// The pages among the first `len` bytes that the disk may not hold as the cache does.
+    ///
+    /// They are collected before any is written, because ZFS commits a dirty file for each query of
+    /// a hole.
+    fn pages_in_doubt(&self, len: u64, uncompared: Uncompared) -> Vec<u64> {
+        let mut pages = Vec::new();
+        for start in (0..len).step_by(to_usize(COMPARED_PAGES * PAGE_SIZE)) {
+            let end = len.min(start + COMPARED_PAGES * PAGE_SIZE);
+            let read = match &self.medium {
+                Some(medium) => medium.read_uncached(start..end),
+                None => Ok(None),
+            };
+            let stored = match read {
+                Ok(Some(stored)) => stored,
+                Ok(None) if uncompared == Uncompared::Durable => continue,
+                // A block that the disk has refused may be unreadable.
+                Ok(None) | Err(_) => Vec::new(),
+            };
+            let mut stored = stored.chunks(to_usize(PAGE_SIZE));
+            for page in page_numbers(start..end) {
+                if !self.is_stored(page, stored.next()) {
+                    pages.push(page);
+                }
+            }
+        }
+        pages
+    }
+
+    /// A page as the cache holds it. It is short or empty at the end of the file.
+    fn read_page(&self, page: u64) -> Result<Vec<u8>, BackendError> {
         let offset = page * PAGE_SIZE;
         let mut cached = vec![0; to_usize(PAGE_SIZE.min(self.len()?.saturating_sub(offset)))];
-        if !cached.is_empty() && self.inner.read(offset, &mut cached).is_err() {
-            state.unreadable.insert(page);
-            return Ok(());
+        if !cached.is_empty() {
+            self.inner.read(offset, &mut cached)?;
         }
-        let is_hole = || self.medium.as_ref().is_some_and(|it| it.is_hole(offset));
-        let is_stored = match stored {
-            Some(stored) => stored == cached,
-            None => cached.iter().all(|byte| *byte == 0) && is_hole(),
+        Ok(cached)
+    }
+
+    /// Whether the disk is known to hold a page as a read returns it: as `stored`, or as a hole. A
+    /// needless write can take space, for example from a snapshot of the file.
+    fn is_stored(&self, page: u64, stored: Option<&[u8]>) -> bool {
+        let Ok(cached) = self.read_page(page) else {
+            return false;
         };
-        if !is_stored && !cached.is_empty() {
-            self.inner.write(offset, &cached)?;
+        match (stored, &self.medium) {
+            (Some(stored), _) => stored == cached,
+            (None, Some(medium)) => {
+                cached.iter().all(|byte| *byte == 0) && medium.is_hole(page * PAGE_SIZE)
+            }
+            (None, None) => false,
+        }
+    }
+
+    /// Writes a page again as a read returns it.
+    fn rewrite(&self, state: &mut State, page: u64) -> Result<(), Error> {
+        match self.read_page(page) {
+            Ok(cached) if cached.is_empty() => {}
+            Ok(cached) => self.inner.write(page * PAGE_SIZE, &cached)?,
+            Err(_) => {
+                state.unreadable.insert(page);
+            }
         }
         Ok(())
     }
@@ -229,7 +282,7 @@ impl Shared {
     }
 }
 
-fn receipt(header: &[u8]) -> [u8; 4] {
+fn receipt(header: &[u8]) -> [u8; to_usize(RECEIPT_SIZE)] {
     crc32c::crc32c(header).to_le_bytes()
 }
 

@@ -69,6 +69,11 @@ impl CommitLog {
             path = ?self.path, error = escape(&error.to_string()));
     }
 
+    pub(crate) fn on_removed(&self) {
+        log!(error, self.logger, "store", "the store file was removed or replaced while in use",
+            path = ?self.path);
+    }
+
     pub(crate) fn on_failed_closing(&self, error: &redb::Error) {
         log!(warn, self.logger, "store", "the journal was not emptied",
             path = ?self.path, error = escape(&error.to_string()));

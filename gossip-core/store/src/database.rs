@@ -8,6 +8,7 @@ use redb::{
 };
 
 use crate::backend::Shared;
+use crate::fence::Fenced;
 use crate::loaded::Loaded;
 use crate::{bulk, creation};
 
@@ -213,7 +214,8 @@ fn open_verified(backend: &Shared) -> Result<redb::Database, Error> {
     // Plain reads do not verify checksums, and would return corrupt bytes as values.
     builder.set_check_integrity_on_open(true);
     builder.set_cache_size(CACHE_SIZE);
-    backend.verify(|| catch_corruption(|| Ok(builder.create_with_backend(backend.clone())?)))
+    let fenced = Fenced(backend.clone());
+    backend.verify(|| catch_corruption(|| Ok(builder.create_with_backend(fenced)?)))
 }
 
 type Table = ReadOnlyTable<&'static [u8], &'static [u8]>;

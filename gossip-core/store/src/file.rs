@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use gossip_core::StoreBatch;
+use gossip_core::adapter::CloseError;
 use redb::backends::FileBackend;
 
 use crate::backend::Shared;
@@ -66,9 +67,17 @@ impl File {
     }
 
     /// Closes the file in a form that earlier releases can open.
-    pub(crate) fn close(mut self) -> Result<(), redb::Error> {
+    pub(crate) fn close(mut self) -> Result<(), CloseError> {
         let closed = self.run(Journaled::close);
-        closed.inspect_err(|error| self.log.on_failed_closing(error))
+        // This comes last, because the file may be removed during the checkpoint.
+        if self.is_removed().unwrap_or(false) {
+            self.log.on_removed();
+            return Err(CloseError::Removed);
+        }
+        closed.map_err(|error| {
+            self.log.on_failed_closing(&error);
+            CloseError::Checkpoint(error.to_string())
+        })
     }
 
     /// Returns unused space to the file system, if that is due.
@@ -100,13 +109,23 @@ impl File {
     /// Fails if the file was removed, replaced or emptied. The next start would not find further
     /// writes, and a new file would lack the earlier ones.
     fn check_path(&self) -> io::Result<()> {
-        match fs::metadata(&self.path) {
-            Ok(file) if file.len() > 0 && FileId::of(&file) == self.id => Ok(()),
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-            _ => Err(io::Error::new(
+        if self.is_removed()? {
+            return Err(io::Error::new(
                 ErrorKind::NotFound,
                 "the store file was removed or replaced while in use: restart this node",
-            )),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Whether the path no longer leads to the open file and its contents.
+    fn is_removed(&self) -> io::Result<bool> {
+        match fs::metadata(&self.path) {
+            Ok(file) => Ok(file.len() == 0 || FileId::of(&file) != self.id),
+            Err(error) => match error.kind() {
+                ErrorKind::NotFound | ErrorKind::NotADirectory => Ok(true),
+                _ => Err(error),
+            },
         }
     }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use gossip_core::Node;
 use gossip_core::host::Storage;
 
-use crate::Store;
 use crate::database::Record;
+use crate::{CloseError, Store};
 
 #[doc(hidden)]
 impl Storage for Store {
@@ -39,7 +39,7 @@ impl Storage for Store {
         self.failure()
     }
 
-    fn close(&self) -> Option<String> {
+    fn close(&self) -> Result<(), CloseError> {
         self.close()
     }
 }

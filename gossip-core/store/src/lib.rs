@@ -57,6 +57,7 @@ mod commit_log;
 mod creation;
 mod database;
 mod error;
+mod fence;
 mod file;
 mod host;
 mod journal;
@@ -78,6 +79,7 @@ use gossip_core::{Node, StoreBatch};
 
 pub use error::{NotStored, OpenError};
 use file::File;
+pub use gossip_core::adapter::CloseError;
 #[cfg(feature = "unstable")]
 #[doc(hidden)]
 pub use journal::fuzz;
@@ -265,12 +267,9 @@ impl Store {
     /// Commits the queued batches and closes the file, even if other references to the store exist.
     /// Blocks on the disk. Batches queued afterwards are not written.
     ///
-    /// Returns an error in two cases:
-    ///
-    /// - The last commit failed. Its batches are lost, and [`failure`](Self::failure) has the error too.
-    /// - The journal could not be emptied. Nothing is lost, but releases before 0.10.0 refuse the
-    ///   store until it has been opened and closed again.
-    pub fn close(&self) -> Option<String> {
+    /// # Errors
+    /// [`CloseError`] says what is lost. Later calls return the same error.
+    pub fn close(&self) -> Result<(), CloseError> {
         self.writer.close();
         // The lock is held across the join, so that a concurrent `close` also waits.
         let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
@@ -278,13 +277,14 @@ impl Store {
             // The thread panics only on a bug in this crate.
             let _ = thread.join();
         }
-        self.failure().or_else(|| self.writer.closing_failure())
+        self.writer.outcome()
     }
 }
 
 impl Drop for Store {
     fn drop(&mut self) {
-        self.close();
+        // The error has been logged.
+        let _ = self.close();
     }
 }
 

@@ -2,13 +2,15 @@
 
 use std::fmt::Debug;
 use std::fs::File;
+use std::io;
 use std::ops::Range;
 
 /// The storage behind a file's cache. The defaults know nothing about it, which is safe.
 pub(crate) trait Medium: Debug + Send + Sync {
-    /// Reads from the disk, starting at a page boundary. `None` if that fails or is not reliable.
-    fn read_uncached(&self, _bytes: Range<u64>) -> Option<Vec<u8>> {
-        None
+    /// Reads from the disk, starting at a page boundary. `None` if that is not possible or not
+    /// reliable.
+    fn read_uncached(&self, _bytes: Range<u64>) -> io::Result<Option<Vec<u8>>> {
+        Ok(None)
     }
 
     /// Whether the page at an offset is known to have no block on the disk.
@@ -22,7 +24,7 @@ pub(crate) trait Medium: Debug + Send + Sync {
 
 impl Medium for File {
     #[cfg(target_os = "linux")]
-    fn read_uncached(&self, bytes: Range<u64>) -> Option<Vec<u8>> {
+    fn read_uncached(&self, bytes: Range<u64>) -> io::Result<Option<Vec<u8>>> {
         use std::os::unix::fs::FileExt;
 
         use rustix::fs::{AtFlags, OFlags, StatxFlags, fcntl_getfl, fcntl_setfl, statx};
@@ -33,26 +35,35 @@ impl Medium for File {
         let whole = len.next_multiple_of(page);
         let status = statx(self, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN).ok();
         let step = match status.filter(|it| it.stx_mask & StatxFlags::DIOALIGN.bits() != 0) {
-            Some(status) if status.stx_dio_offset_align == 0 => return None,
+            Some(status) if status.stx_dio_offset_align == 0 => return Ok(None),
             Some(_) if !is_btrfs(self) => whole,
             // A direct read may come from the cache here, as for compressed data on btrfs. It is
             // therefore the last resort, and goes page by page, which falls back least often.
-            _ if has_space_for_copy(self, bytes.start) => return None,
+            _ if has_space_for_copy(self, bytes.start) => return Ok(None),
             _ => page,
         };
         // Direct I/O needs an aligned buffer of whole blocks. Filling it maps its memory, without
         // which btrfs falls back too.
         let mut buffer = vec![1; whole + page];
         let start = buffer.as_ptr().align_offset(page);
-        let aligned = buffer.get_mut(start..)?.get_mut(..whole)?;
+        let Some(aligned) = buffer.get_mut(start..).and_then(|it| it.get_mut(..whole)) else {
+            return Ok(None);
+        };
         // The flag also applies to the descriptor's duplicates, which are idle during a repair.
-        let flags = fcntl_getfl(self).ok()?;
-        fcntl_setfl(self, flags | OFlags::DIRECT).ok()?;
-        let read = aligned.chunks_mut(step).try_fold(0, |done, part| {
-            Some(done + self.read_at(part, bytes.start + to_u64(done)).ok()?)
+        let flags = fcntl_getfl(self)?;
+        if fcntl_setfl(self, flags | OFlags::DIRECT).is_err() {
+            return Ok(None);
+        }
+        let read: io::Result<usize> = aligned.chunks_mut(step).try_fold(0, |done, part| {
+            Ok(done + self.read_at(part, bytes.start + to_u64(done))?)
         });
-        fcntl_setfl(self, flags).ok()?;
-        aligned.get(..read?).map(<[u8]>::to_vec)
+        fcntl_setfl(self, flags)?;
+        match read {
+            Ok(read) => Ok(aligned.get(..read).map(<[u8]>::to_vec)),
+            // The file system needs another alignment.
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// This moves the file's position, which redb does not use.
@@ -111,7 +122,7 @@ mod tests {
         let file = tempfile::tempfile().unwrap();
         file.write_all_at(&[7; 10_000], 0).unwrap();
         // Some file systems have no direct I/O.
-        let read = file.read_uncached(4096..10_000);
+        let read = file.read_uncached(4096..10_000).unwrap();
         assert!(read.is_none_or(|bytes| bytes == [7; 5904]));
         file.write_all_at(&[8; 3], 1).unwrap();
     }

@@ -6,6 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use gossip_core::StoreBatch;
+use gossip_core::adapter::CloseError;
 
 use crate::error::NotStored;
 use crate::file::File;
@@ -36,8 +37,8 @@ struct State {
     /// The number of the latest durable batch.
     stored: u64,
     failure: Option<String>,
-    /// The error of the last checkpoint, if it failed.
-    closing_failure: Option<String>,
+    /// The result of closing the file, once that has been tried.
+    closed: Option<Result<(), CloseError>>,
     is_closing: bool,
     /// Whether the earlier part of `waiting` has been taken out for compaction.
     is_settling: bool,
@@ -111,8 +112,15 @@ impl Writer {
         self.lock().failure.clone()
     }
 
-    pub(crate) fn closing_failure(&self) -> Option<String> {
-        self.lock().closing_failure.clone()
+    /// How the store was closed. Call it after the writer thread has ended.
+    pub(crate) fn outcome(&self) -> Result<(), CloseError> {
+        let state = self.lock();
+        match (&state.closed, &state.failure) {
+            (Some(Err(CloseError::Removed)), _) => Err(CloseError::Removed),
+            (_, Some(failure)) => Err(CloseError::Commit(failure.clone())),
+            (Some(closed), None) => closed.clone(),
+            (None, None) => Err(CloseError::Commit("the writer thread panicked".to_owned())),
+        }
     }
 
     pub(crate) fn close(&self) {
@@ -161,9 +169,7 @@ impl Writer {
             let _ending = ShutdownGuard(self);
             self.write_waiting(&mut file);
             let closed = file.close();
-            self.lock().closing_failure = closed
-                .err()
-                .map(|error| format!("the journal was not emptied: {error}"));
+            self.lock().closed = Some(closed);
         });
     }
 

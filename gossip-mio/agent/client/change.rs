@@ -96,7 +96,8 @@ pub(crate) struct MarkSynced {
 ///
 /// The agent first waits, for at most its leave_timeout, until members that stay have its map and
 /// broadcasts. If they do not, it leaves anyway, and both it and this command exit with 1. An agent
-/// that is alone or the last to leave does not wait, and exits with 0.
+/// that is alone or the last to leave does not wait, and exits with 0. Both also exit with 1 if the
+/// agent cannot close its store.
 #[derive(Args, Debug)]
 #[command(mut_arg("timeout", |timeout| timeout.default_value("1m")))]
 pub(crate) struct Leave {
@@ -207,10 +208,12 @@ impl Leave {
             wait_s: Some(Seconds(timeout)),
         };
         let answer = link.post_as::<Departure>("/v1/leave", &request)?;
+        // An agent that has used up the wait answers before it knows whether its store closes.
+        let is_pending = answer.hand_over == HandOverOutcome::Pending || begun.elapsed() >= timeout;
         while link.is_alive() && begun.elapsed() <= timeout {
             thread::sleep(EXIT_POLL_INTERVAL);
         }
-        if answer.hand_over == HandOverOutcome::Pending || link.is_alive() {
+        if is_pending || link.is_alive() {
             let sentence = "the agent is still leaving: raise --timeout to wait longer";
             return Err(Failure::Unmet(sentence.to_owned()));
         }

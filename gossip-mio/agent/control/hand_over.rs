@@ -2,10 +2,11 @@
 //! wait.
 
 use std::sync::atomic::Ordering;
+use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use gossip_mio::{HandOver, Node, NotReplicated};
+use gossip_mio::{HandOver, LeaveError, Node, NotReplicated};
 
 use super::Control;
 use super::router::Answer;
@@ -14,6 +15,7 @@ use crate::api::lifecycle::{
     Departure, HandOverOutcome, LeaveRequest, Replication, WaitReplicated,
 };
 use crate::http::refusal::{Refusal, wrong};
+use crate::storage::store;
 
 /// The interval at which a leave's outcome is polled.
 const HAND_OVER_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -24,7 +26,7 @@ pub(crate) const MAX_REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Control {
     /// Makes the agent leave. With `forget`, it removes its store after a complete hand-over. With
-    /// `wait_s`, the response waits that long for the outcome of the hand-over.
+    /// `wait_s`, the response waits that long for the hand-over and for the store to close.
     pub(super) fn leave(&self, request: &LeaveRequest) -> Result<Timed<Departure>, Refusal> {
         let wait = request.wait_s.map_or(Duration::ZERO, |it| it.0);
         let begun = Instant::now();
@@ -37,6 +39,15 @@ impl Control {
         let outcome = || self.handle.read(Node::hand_over);
         while outcome().is_none() && self.handle.is_running() && begun.elapsed() < wait {
             thread::sleep(HAND_OVER_POLL_INTERVAL);
+        }
+        if self.store_file.is_some()
+            && self.wait_for_stop(wait.saturating_sub(begun.elapsed()))?
+            && let Some(error) = self.close_error()
+        {
+            return Err(match outcome() {
+                Some(HandOver::Incomplete(lost)) => Refusal::new(409, format!("{error}; {lost}")),
+                _ => Refusal::new(500, error),
+            });
         }
         let hand_over = match outcome() {
             None => HandOverOutcome::Pending,
@@ -51,6 +62,33 @@ impl Control {
             hand_over,
             store_kept,
         }))
+    }
+
+    /// Whether the node has stopped and closed its store within `timeout`.
+    fn wait_for_stop(&self, timeout: Duration) -> Result<bool, Refusal> {
+        if timeout.is_zero() {
+            return Ok(false);
+        }
+        // `join` has no timeout, and a disk can hang.
+        let (sender, stopped) = mpsc::channel();
+        let handle = self.handle.clone();
+        thread::Builder::new()
+            .name("leave".to_owned())
+            .spawn(move || sender.send(handle.join()).is_ok())
+            .map_err(|error| Refusal::new(503, format!("cannot wait for the leave: {error}")))?;
+        Ok(stopped.recv_timeout(timeout).is_ok())
+    }
+
+    /// Describes why the store was not closed cleanly. Call it once the node has stopped.
+    pub(crate) fn close_error(&self) -> Option<String> {
+        // A store that is removed on request needs no repair.
+        if self.will_remove_store() {
+            return None;
+        }
+        match (self.handle.leave_and_wait(), &self.store_file) {
+            (Err(LeaveError::Store(error)), Some(file)) => Some(store::close_error(&error, file)),
+            _ => None,
+        }
     }
 
     /// Waits until enough members hold the map writes that the agent has accepted.

@@ -31,6 +31,7 @@ mod status;
 mod views;
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -70,6 +71,7 @@ pub(crate) struct Control {
     reload: Option<Arc<Reload>>,
     /// Whether a leave request has asked for the removal of the store.
     is_asked_to_forget: AtomicBool,
+    store_file: Option<PathBuf>,
     state_use: StateUse,
     shared_values: map_watch::SharedValues,
 }
@@ -101,6 +103,7 @@ impl Control {
             http: None,
             reload: None,
             is_asked_to_forget: AtomicBool::new(false),
+            store_file: None,
             state_use: StateUse::default(),
             shared_values: map_watch::SharedValues::default(),
         }
@@ -114,6 +117,10 @@ impl Control {
 
     pub(crate) fn is_asked_to_forget(&self) -> bool {
         self.is_asked_to_forget.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn with_store_file(self, store_file: Option<PathBuf>) -> Self {
+        Self { store_file, ..self }
     }
 
     pub(crate) fn reloading(self, reload: Arc<Reload>) -> Self {

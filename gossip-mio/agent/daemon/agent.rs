@@ -182,6 +182,7 @@ fn live(
         config,
     )
     .reloading(Arc::clone(&services.reload))
+    .with_store_file(store_file.clone())
     .serve(listeners, limits)
     .map_err(cannot_spawn)?;
     watch_keys(handle.clone(), Arc::clone(&services.peers))?;
@@ -223,13 +224,7 @@ fn live(
     }
     close_saved_files(&services);
     forget()?;
-    let mut errors = Vec::new();
-    // A store that was removed on request needs no repair.
-    if let (Some(reason), Some(file)) = (handle.faults().store, &store_file)
-        && !server.control().will_remove_store()
-    {
-        errors.push(store::close_error(&reason, file));
-    }
+    let mut errors = Vec::from_iter(server.control().close_error());
     if let Some(HandOver::Incomplete(unconfirmed)) = handle.read(Node::hand_over) {
         let hint = match has_store && errors.is_empty() {
             true => "; the map stays in the state directory, so a restart can still replicate it",

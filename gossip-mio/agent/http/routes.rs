@@ -172,7 +172,7 @@ pub(crate) const ROUTES: &[Route] = &[
     post("/v1/broadcast", &["topic", "payload"], "Send a message to all other members"),
     post("/v1/query", &["topic", "[payload]", "[targets]", "[timeout_s]"], "Query members and stream the answers").returning("event"),
     post("/v1/seeds", &["seeds"], "Add seeds; repeat the request to follow their outcome").returning("seeds"),
-    post("/v1/leave", &["[forget]", "[wait_s]"], "Leave the cluster and stop the agent; 409 if the hand-over fails within wait_s").returning("leave"),
+    post("/v1/leave", &["[forget]", "[wait_s]"], "Leave the cluster and stop the agent; within wait_s, 409 if the hand-over fails and 500 if the store does not close cleanly").returning("leave"),
     post("/v1/forget", &["id"], "Remove a down or departed member from all agents"),
     post("/v1/forget_down", &[], "Remove all down and missing members from all agents"),
     post("/v1/expel", &["name"], "Make a member leave, then remove it"),

@@ -8,7 +8,7 @@ use std::{fs, panic, thread};
 
 use clap::{Args, Subcommand};
 use gossip_mio::gossip_core::{self, Identity, Instant, Name, Node, NodeId, RestoreError};
-use gossip_mio::{OpenError, SpawnError, Store};
+use gossip_mio::{CloseError, OpenError, SpawnError, Store};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::{Map, json};
 
@@ -44,9 +44,6 @@ const COMMIT_PACE: Duration = Duration::from_secs(1);
 /// The warning after a leave that was asked to remove the store, and did not.
 pub(crate) const KEPT_WARNING: &str = "the store was kept, because no member has confirmed its \
     data: start the agent and leave again while a member is up, or run gossip store reset";
-
-/// How the error of `Store::close` starts if every write is stored, and only the checkpoint failed.
-const FAILED_CHECKPOINT: &str = "the journal was not emptied";
 
 /// The path of a node's store in a state directory.
 pub(crate) fn file(directory: &Path, name: &Name) -> PathBuf {
@@ -128,18 +125,21 @@ pub(crate) fn explain(error: SpawnError, file: Option<&Path>) -> Failure {
 }
 
 /// Describes the error with which a store was closed, with its consequence and its remedy.
-pub(crate) fn close_error(reason: &str, file: &Path) -> String {
+pub(crate) fn close_error(error: &CloseError, file: &Path) -> String {
     let check = format!("gossip store check {}", shell_argument(file));
-    if reason.starts_with(FAILED_CHECKPOINT) {
-        format!(
-            "{reason}; the journal keeps every acknowledged write, but releases before 0.10.0 \
+    match error {
+        CloseError::Removed => format!(
+            "{error}, so its writes are lost unless a peer holds them: if it was moved, put it \
+             back and run {check}; then start the agent, which fetches what its peers hold"
+        ),
+        CloseError::Checkpoint(_) => format!(
+            "{error}; the journal keeps every acknowledged write, but releases before 0.10.0 \
              cannot read it: fix the disk, start and stop the agent, and run {check}"
-        )
-    } else {
-        format!(
-            "the last changes could not be stored: {reason}; fix the disk, run {check}, and start \
-             the agent, which fetches what its peers hold"
-        )
+        ),
+        _ => format!(
+            "{error}; fix the disk, run {check}, and start the agent, which fetches what its \
+             peers hold"
+        ),
     }
 }
 

@@ -355,12 +355,37 @@ fn stop_with_failure(mut agent: Agent) -> String {
     agent.records()
 }
 
+/// Replaces a file with a loop of links, which needs no broken disk. Returns its new path.
+fn make_inaccessible(file: &Path) -> PathBuf {
+    let moved = file.with_file_name("moved");
+    fs::rename(file, &moved).unwrap();
+    std::os::unix::fs::symlink(file, file).unwrap();
+    moved
+}
+
+#[test]
+fn a_removed_store_fails_the_agent_and_the_leave_with_the_loss() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut agent = start(folder.path(), 21, None);
+    agent.json(&["put", "key=stored"]);
+    fs::remove_file(folder.path().join("n21.redb")).unwrap();
+    let left = agent.cli(&["leave"]);
+    assert_eq!(left.status.code(), Some(1));
+    let status = eventually("the agent exits", || agent.child.try_wait().unwrap());
+    assert_eq!(status.code(), Some(1));
+    until("the error", || agent.records().contains("store check"));
+    for errors in [String::from_utf8(left.stderr).unwrap(), agent.records()] {
+        assert!(errors.contains("its writes are lost"), "{errors}");
+        assert!(!errors.contains("keeps every"), "{errors}");
+    }
+}
+
 #[test]
 fn a_failed_last_commit_fails_the_agent() {
     let folder = tempfile::tempdir().unwrap();
     let agent = start(folder.path(), 19, None);
     agent.json(&["put", "key=stored"]);
-    fs::remove_file(folder.path().join("n19.redb")).unwrap();
+    make_inaccessible(&folder.path().join("n19.redb"));
     assert!(!agent.cli(&["put", "key=lost"]).status.success());
     let errors = stop_with_failure(agent);
     assert!(errors.contains("could not be stored"), "{errors}");
@@ -371,9 +396,8 @@ fn a_failed_last_checkpoint_fails_the_agent_without_claiming_a_loss() {
     let folder = tempfile::tempdir().unwrap();
     let agent = start(folder.path(), 20, None);
     agent.json(&["put", "key=stored"]);
-    let (file, moved) = (folder.path().join("n20.redb"), folder.path().join("moved"));
-    // The store refuses to write to a file that is no longer at its path.
-    fs::rename(&file, &moved).unwrap();
+    let file = folder.path().join("n20.redb");
+    let moved = make_inaccessible(&file);
     let errors = stop_with_failure(agent);
     let is_logged = |line: &str| line.contains("WARN") && line.contains("gossip::store: ");
     assert!(errors.lines().any(is_logged), "{errors}");

@@ -144,7 +144,7 @@ pub(crate) fn prepare_rollback(dir: &Path) {
         return;
     }
     let store = Store::open(dir.join("state/a.redb"), Duration::ZERO).unwrap();
-    assert_eq!(store.close(), None);
+    assert_eq!(store.close(), Ok(()));
 }
 
 /// The keys with a single value and no TTL.

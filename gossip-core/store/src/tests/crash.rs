@@ -1,4 +1,5 @@
-//! Crashes, failed syncs, evictions and corruption below the level of a batch, on a simulated disk.
+//! Crashes, failed syncs, evictions, copies and corruption below the level of a batch, on a simulated
+//! disk.
 //!
 //! `GOSSIP_CRASHES` sets the number of random crashes (default 400), and `GOSSIP_SEED_OFFSET` selects
 //! other ones:
@@ -197,6 +198,31 @@ impl History {
         }
     }
 
+    /// Copies or moves the store to a disk whose writeback fails, and starts it there until it opens.
+    fn relocate(&mut self) {
+        let mut copy = self.disk.copy();
+        copy.set_device([Device::PoolFull, Device::Failing][below(&mut self.rng, 2)]);
+        copy.fail_writeback(&mut self.rng);
+        // If another program consumes the error, only a comparison with the disk shows the loss.
+        if below(&mut self.rng, 2) == 0 {
+            copy.fail_next_sync();
+            copy.set_direct_io([DirectIo::Works, DirectIo::Unsupported][below(&mut self.rng, 2)]);
+        }
+        for _ in 0..below(&mut self.rng, 3) {
+            copy.fail_after(Some(below(&mut self.rng, 6)));
+            if below(&mut self.rng, 2) == 0 {
+                copy.kill_instead();
+            }
+            open_store(&copy).unwrap_err();
+            copy = copy.after_kill();
+        }
+        copy.set_device(Device::Healthy);
+        let opened = open_store(&copy);
+        let (_, found) = opened.unwrap_or_else(|e| panic!("seed {}: {e}", self.seed));
+        self.check(&found);
+        self.disk = copy.after_power_loss(&mut self.rng);
+    }
+
     /// Runs until a crash, and checks what is left.
     fn crash(&mut self) -> Phase {
         let phase = self.run();
@@ -220,6 +246,9 @@ impl History {
             self.check(&found);
             commit(&mut store, &put("key", "value")).unwrap();
             return phase;
+        }
+        if self.is_created && below(&mut self.rng, 5) == 0 {
+            self.relocate();
         }
         // Reading leaves recovery to the next run, which may crash during it.
         let operations = self.disk.operations();

@@ -82,6 +82,7 @@ struct State {
     /// The blocks that have been written. The others are holes, and take no space.
     blocks: BTreeSet<usize>,
     reserved: usize,
+    dirty_hole_queries: usize,
 }
 
 impl State {
@@ -384,6 +385,25 @@ impl Disk {
         Self(Arc::new(Mutex::new(state)))
     }
 
+    /// A copy as `cp` or a `mv` between file systems leaves it: in the cache, and not yet synced.
+    pub(super) fn copy(&self) -> Self {
+        let copy = Self::default();
+        let bytes = self.bytes();
+        copy.set_len(bytes.len().try_into().unwrap()).unwrap();
+        for (block, data) in bytes.chunks(BLOCK_BYTES).enumerate() {
+            if data.iter().any(|byte| *byte != 0) {
+                let offset = (block * BLOCK_BYTES).try_into().unwrap();
+                copy.write(offset, data).unwrap();
+            }
+        }
+        copy
+    }
+
+    /// The queries for holes that were made while the file had unsynced writes.
+    pub(super) fn dirty_hole_queries(&self) -> usize {
+        self.state().dirty_hole_queries
+    }
+
     /// The file that a rebooted machine finds.
     pub(super) fn after_power_loss(&self, rng: &mut ChaCha8Rng) -> Self {
         let state = self.state();
@@ -446,15 +466,15 @@ impl Disk {
 }
 
 impl Medium for Disk {
-    fn read_uncached(&self, bytes: Range<u64>) -> Option<Vec<u8>> {
+    fn read_uncached(&self, bytes: Range<u64>) -> io::Result<Option<Vec<u8>>> {
         let state = self.state();
         let bytes = usize::try_from(bytes.start).unwrap()..usize::try_from(bytes.end).unwrap();
         let file = match state.direct_io {
             DirectIo::Works => &state.durable,
-            DirectIo::Unsupported => return None,
+            DirectIo::Unsupported => return Ok(None),
             DirectIo::Cached => &state.visible,
         };
-        file.get(bytes).map(<[u8]>::to_vec)
+        Ok(file.get(bytes).map(<[u8]>::to_vec))
     }
 
     fn evict(&self) {
@@ -472,7 +492,11 @@ impl Medium for Disk {
 
     fn is_hole(&self, offset: u64) -> bool {
         let block = usize::try_from(offset).unwrap() / BLOCK_BYTES;
-        !self.state().blocks.contains(&block)
+        let mut state = self.state();
+        if !state.unsynced.is_empty() {
+            state.dirty_hole_queries += 1;
+        }
+        !state.blocks.contains(&block)
     }
 }
 

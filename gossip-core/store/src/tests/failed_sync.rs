@@ -7,13 +7,13 @@ use redb::StorageBackend;
 use super::disk::{Device, DirectIo};
 use super::*;
 
-fn records(numbers: std::ops::Range<u32>, value: &[u8]) -> Batch {
+pub(super) fn records(numbers: std::ops::Range<u32>, value: &[u8]) -> Batch {
     let record = |number: u32| (number.to_be_bytes().to_vec(), Some(value.to_vec()));
     numbers.map(record).collect()
 }
 
 /// A store with 2 MB in its tree, and frames in its journal.
-fn in_use() -> (Disk, Journaled) {
+pub(super) fn in_use() -> (Disk, Journaled) {
     let disk = Disk::default();
     let (mut store, _) = open_store(&disk).unwrap();
     commit(&mut store, &records(0..2000, &[1; 1000])).unwrap();
@@ -23,7 +23,7 @@ fn in_use() -> (Disk, Journaled) {
     (disk, store)
 }
 
-fn after_reboot(disk: &Disk) -> Vec<Record> {
+pub(super) fn after_reboot(disk: &Disk) -> Vec<Record> {
     let rebooted = disk.after_power_loss(&mut ChaCha8Rng::seed_from_u64(1));
     read_store(&rebooted).unwrap()
 }
@@ -209,4 +209,22 @@ fn a_failed_opening_does_not_vouch_for_unreadable_pages() {
     disk.set_direct_io(DirectIo::Cached);
     open_store(&disk).unwrap_err();
     assert!(open_store(&disk.after_kill()).unwrap().1 == expected);
+}
+
+#[test]
+fn a_repair_looks_for_holes_before_it_writes() {
+    let (disk, mut store) = in_use();
+    disk.set_direct_io(DirectIo::Unsupported);
+    // These grow the file, so that the failing sync is that of the commit.
+    commit(&mut store, &records(0..20, &[3; 20_000])).unwrap();
+    commit(&mut store, &records(0..20, &[4; 20_000])).unwrap();
+    let batch = records(0..20, &[0; 20_000]);
+    disk.set_device(Device::Failing);
+    commit(&mut store, &batch).unwrap_err();
+    disk.set_device(Device::Healthy);
+    let restarted = disk.after_kill();
+    open_store(&restarted).unwrap();
+    assert_eq!(restarted.dirty_hole_queries(), 0, "at opening");
+    commit(&mut store, &batch).unwrap();
+    assert_eq!(disk.dirty_hole_queries(), 0, "in the same process");
 }

@@ -4,8 +4,10 @@ use std::ops::Range;
 
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
+use redb::StorageBackend;
 
 use super::*;
+use crate::fence::Fenced;
 use crate::journal::AREA_BYTES;
 
 const PAGE_BYTES: usize = 4096;
@@ -206,6 +208,21 @@ fn no_version_of_redb_in_use_touches_the_journal() {
         it.compact(redb::CompactionMode::Maximum).unwrap();
     });
     check();
+}
+
+#[test]
+fn redb_can_change_neither_the_receipt_nor_the_journal() {
+    let (disk, _) = with_frames();
+    let (fenced, before) = (Fenced(disk.backend()), disk.bytes());
+    let end = u64::try_from(AREA.end).unwrap();
+    for (offset, len) in [(0, 513), (515, 1), (4095, 2), (8192, 4096), (end - 1, 4096)] {
+        fenced.write(offset, &vec![9; len]).unwrap_err();
+    }
+    fenced.set_len(end - 1).unwrap_err();
+    assert!(disk.bytes() == before);
+    fenced.write(0, &before[..512]).unwrap();
+    fenced.write(end, &[9; 4096]).unwrap();
+    fenced.set_len(end).unwrap();
 }
 
 #[test]

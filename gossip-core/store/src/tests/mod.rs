@@ -1,4 +1,5 @@
 mod bulk;
+mod copies;
 mod crash;
 mod disk;
 mod failed_sync;
@@ -210,8 +211,7 @@ fn a_removed_or_replaced_file_is_not_recreated() {
     let why = fail(&store, &mut node);
     assert!(why.contains("removed or replaced"), "{why}");
     std::fs::write(&path, "another file").unwrap();
-    let lost = store.close();
-    assert_eq!(lost, Some(why), "the lost commit is reported");
+    assert_eq!(store.close(), Err(CloseError::Removed));
     let text = std::fs::read_to_string(&path).unwrap();
     assert_eq!(text, "another file");
 }
@@ -227,16 +227,45 @@ fn a_failed_last_checkpoint_is_reported_and_leaves_the_journal_open() {
     let number = store.catch_up(&mut node);
     store.wait(number, Duration::from_secs(60)).unwrap();
     std::fs::rename(&path, &moved).unwrap();
-    let error = store.close().unwrap();
-    assert!(error.starts_with("the journal was not emptied"), "{error}");
+    // A loop of links is an error that needs no broken disk.
+    std::os::unix::fs::symlink(&path, &path).unwrap();
+    let error = store.close().unwrap_err();
+    assert!(matches!(error, CloseError::Checkpoint(_)), "{error}");
     assert_eq!(store.failure(), None);
 
     let open = Store::inspect(&moved).unwrap();
     assert!(open.has_open_journal);
-    assert_eq!(Store::open(&moved, Duration::ZERO).unwrap().close(), None);
+    assert_eq!(Store::open(&moved, Duration::ZERO).unwrap().close(), Ok(()));
     let closed = Store::inspect(&moved).unwrap();
     assert!(!closed.has_open_journal);
     assert_eq!(closed.records, open.records);
+}
+
+#[cfg(unix)]
+#[test]
+fn closing_reports_a_removed_file_although_every_batch_was_acknowledged() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("a.redb");
+    let mut store = Store::open(&path, Duration::ZERO).unwrap();
+    let mut node = node(&mut store, "a").unwrap();
+    let number = store.catch_up(&mut node);
+    store.wait(number, Duration::from_secs(60)).unwrap();
+    std::fs::remove_file(&path).unwrap();
+    assert_eq!(store.close(), Err(CloseError::Removed));
+    assert_eq!(store.close(), Err(CloseError::Removed));
+}
+
+#[cfg(unix)]
+#[test]
+fn closing_reports_a_failed_last_commit() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("a.redb");
+    let mut store = Store::open(&path, Duration::ZERO).unwrap();
+    let mut node = node(&mut store, "a").unwrap();
+    std::fs::rename(&path, folder.path().join("moved")).unwrap();
+    std::os::unix::fs::symlink(&path, &path).unwrap();
+    let why = fail(&store, &mut node);
+    assert_eq!(store.close(), Err(CloseError::Commit(why)));
 }
 
 #[test]
@@ -249,7 +278,7 @@ fn close_flushes_despite_other_references() {
     let other = Arc::clone(&store);
     put(&mut node, "key", "value");
     store.catch_up(&mut node);
-    assert_eq!(store.close(), None);
+    assert_eq!(store.close(), Ok(()));
     let mut store = Store::open(&path, Duration::ZERO).unwrap();
     let node = self::node(&mut store, "a").unwrap();
     assert_eq!(read(&node, "key").as_deref(), Some("value"));
