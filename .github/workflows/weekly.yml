@@ -85,6 +85,15 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/rust
       - run: .ci/features --apart
+  lowest-versions:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/rust
+      - run: .ci/lowest-versions
   map:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
