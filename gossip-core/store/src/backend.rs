@@ -194,6 +194,12 @@ impl Shared {
                 // A block that the disk has refused may be unreadable.
                 Ok(None) | Err(_) => Vec::new(),
             };
+            // Nearly every range is equal, and one read shows that.
+            let mut cached = vec![0; stored.len()];
+            let is_whole = to_u64(stored.len()) == end - start;
+            if is_whole && self.inner.read(start, &mut cached).is_ok() && cached == stored {
+                continue;
+            }
             let mut stored = stored.chunks(to_usize(PAGE_SIZE));
             for page in page_numbers(start..end) {
                 if !self.is_stored(page, stored.next()) {
