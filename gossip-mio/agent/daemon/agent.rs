@@ -205,7 +205,7 @@ fn live(
                 close_saved_files(&services);
                 store::remove(&file)
             }
-            Some(_) if control.is_asked_to_forget() => {
+            Some(file) if control.is_asked_to_forget() && file.exists() => {
                 print_diagnostic("warning", store::KEPT_WARNING);
                 Ok(())
             }
