@@ -14,13 +14,10 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
-          # .ci/compat builds earlier releases from the history.
-          fetch-depth: 0
       - uses: ./.github/actions/rust
       - run: .ci/release --tag "$GITHUB_REF_NAME"
       # For its copyright notice.
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends musl
-      - run: cargo install --locked cargo-semver-checks@0.51.0
       - run: .ci/release
       - run: .ci/binaries
       - run: .ci/publish

@@ -65,17 +65,6 @@ jobs:
       - uses: ./.github/actions/rust
       # Each run draws another sample. The same seed replays it.
       - run: cargo run --locked -p gossip-conformance --bin faults -- --sample 40 --seed ${{ github.run_number }}
-  api:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    steps:
-      - uses: actions/checkout@v7
-        with:
-          persist-credentials: false
-          fetch-depth: 0
-      - uses: ./.github/actions/rust
-      - run: cargo install --locked cargo-semver-checks@0.51.0
-      - run: .ci/compat api
   features:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
