@@ -17,7 +17,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
-          # .ci/compat builds earlier releases from the history.
+          # .ci/compat builds the last release from the history.
           fetch-depth: 0
       - uses: ./.github/actions/rust
       - uses: actions/cache@v6

@@ -1,4 +1,4 @@
-//! The routes, JSON output, handler variables and metrics of each release still exist.
+//! The routes, JSON output, handler variables and metrics of the last release still exist.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::agent::{Agent, LIMIT, command, eventually, exchange};
-use crate::release::{Subject, current_agent, lines, record_into};
+use crate::release::{current_agent, last_release, lines, record_into, released_agent};
 use crate::schema::Schema;
 
 const CONFIG: &str = r#"
@@ -32,19 +32,16 @@ run = ["sh", "-c", "echo $GOSSIP_EVENT $GOSSIP_NAME $GOSSIP_ADDRESS $GOSSIP_SOCK
 
 #[test]
 fn requests_still_get_their_responses() {
-    let current = Subject::current();
-    check_requests(&current, &current.program);
+    check_requests(&current_agent(), &current_agent());
 }
 
 #[test]
 fn metrics_keep_their_names_types_and_labels() {
-    let current = Subject::current();
-    let series = Cluster::start(&current.program).metric_series();
-    for file in current.recordings("metrics.txt") {
-        let recorded = BTreeSet::from_iter(lines(&file));
-        let lost: Vec<_> = recorded.difference(&series).collect();
-        assert!(lost.is_empty(), "no longer exported: {lost:#?}");
-    }
+    let series = Cluster::start(&current_agent()).metric_series();
+    let file = last_release().file("metrics.txt");
+    let recorded = BTreeSet::from_iter(lines(&file));
+    let lost: Vec<_> = recorded.difference(&series).collect();
+    assert!(lost.is_empty(), "no longer exported: {lost:#?}");
 }
 
 #[test]
@@ -61,23 +58,22 @@ fn handlers_still_get_their_variables() {
 #[test]
 #[ignore = "needs the agent of a release: run .ci/compat"]
 fn the_client_of_the_release_controls_a_current_agent() {
-    check_requests(&Subject::released(), &current_agent());
+    check_requests(&released_agent(), &current_agent());
 }
 
 #[test]
 #[ignore = "needs the agent of a release: run .ci/compat"]
 fn the_recorded_metrics_and_requests_match_the_released_agent() {
-    let release = Subject::released();
-    let series = Cluster::start(&release.program).metric_series();
+    let series = Cluster::start(&released_agent()).metric_series();
     if let Some(dir) = record_into() {
         let text = Vec::from_iter(series.clone()).join("\n");
         fs::write(dir.join("metrics.txt"), text + "\n").unwrap();
     }
     assert_eq!(
-        BTreeSet::from_iter(lines(&release.recordings("metrics.txt")[0])),
+        BTreeSet::from_iter(lines(&last_release().file("metrics.txt"))),
         series
     );
-    check_requests(&release, &release.program);
+    check_requests(&released_agent(), &released_agent());
 }
 
 /// Agent `a`, which has every optional part enabled, a live member `b` and a crashed member `c`.
@@ -195,52 +191,43 @@ fn first_line(socket: &Path, request: &str) -> (u16, String) {
     )
 }
 
-/// Plays the `requests.txt` of `client` against agents that run `agent`.
-fn check_requests(client: &Subject, agent: &Path) {
-    for listings in client.grouped_listings("requests.txt") {
-        let schema_of = |file: &Path| Schema::read(&file.with_file_name("schema.json"));
-        let releases = Vec::from_iter(listings.iter().map(|it| (lines(it), schema_of(it))));
-        let mut cluster = Cluster::start(agent);
-        let keys = cluster.a.control.post("/v1/keys", &json!({}));
-        let fingerprint = keys["keys"][0]["fingerprint"].as_str().unwrap();
-        for listed in lines(&listings[0]) {
-            let line = listed
-                .replace("{address of b}", &cluster.b.address)
-                .replace("{id of c}", &cluster.crashed_id)
-                .replace("{first key}", fingerprint);
-            let (expected, rest) = line.split_once(' ').unwrap();
-            let (shape, request) = rest.trim_start().split_once(' ').unwrap();
-            eprintln!("{line}");
-            // On a loaded machine a live member can look suspect for a moment, which changes these.
-            let depends_on_health =
-                matches!(shape, "probe" | "agreement") || request.contains("query");
-            let output = eventually(&line, || {
-                let (status, output) = cluster.perform(&client.program, request.trim_start());
-                let is_expected = status.to_string() == expected;
-                assert!(
-                    is_expected || depends_on_health,
-                    "{line}: got {status}: {output}"
-                );
-                is_expected.then_some(output)
-            });
-            for (requests, schema) in &releases {
-                if requests.contains(&listed) {
-                    check_shape(schema, shape, &output);
-                }
-            }
-        }
-        // The last request makes the agent leave.
-        cluster.a.wait_for_exit();
-        cluster.a.wait_for_event("leave_completed", |_| true);
-        for event in cluster.a.events() {
+/// Plays `requests.txt` against agents that run `agent`. Its commands run `client`.
+fn check_requests(client: &Path, agent: &Path) {
+    let release = last_release();
+    let schema = Schema::read(&release.file("schema.json"));
+    let mut cluster = Cluster::start(agent);
+    let keys = cluster.a.control.post("/v1/keys", &json!({}));
+    let fingerprint = keys["keys"][0]["fingerprint"].as_str().unwrap();
+    for listed in lines(&release.file("requests.txt")) {
+        let line = listed
+            .replace("{address of b}", &cluster.b.address)
+            .replace("{id of c}", &cluster.crashed_id)
+            .replace("{first key}", fingerprint);
+        let (expected, rest) = line.split_once(' ').unwrap();
+        let (shape, request) = rest.trim_start().split_once(' ').unwrap();
+        eprintln!("{line}");
+        // On a loaded machine a live member can look suspect for a moment, which changes these.
+        let depends_on_health = matches!(shape, "probe" | "agreement") || request.contains("query");
+        let output = eventually(&line, || {
+            let (status, output) = cluster.perform(client, request.trim_start());
+            let is_expected = status.to_string() == expected;
             assert!(
-                event["t"].is_number() && event["time"].is_string(),
-                "{event}"
+                is_expected || depends_on_health,
+                "{line}: got {status}: {output}"
             );
-            for (_, schema) in &releases {
-                schema.check_event(&event);
-            }
-        }
+            is_expected.then_some(output)
+        });
+        check_shape(&schema, shape, &output);
+    }
+    // The last request makes the agent leave.
+    cluster.a.wait_for_exit();
+    cluster.a.wait_for_event("leave_completed", |_| true);
+    for event in cluster.a.events() {
+        assert!(
+            event["t"].is_number() && event["time"].is_string(),
+            "{event}"
+        );
+        schema.check_event(&event);
     }
 }
 

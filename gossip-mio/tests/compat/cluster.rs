@@ -1,4 +1,4 @@
-//! Clusters in which agents of a release and current agents run side by side.
+//! Clusters in which agents of the last release and current agents run side by side.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::agent::{Agent, Control, eventually};
-use crate::release::{current_agent, has_capabilities, released_agent, released_version};
+use crate::release::{current_agent, released_agent};
 
 /// Acknowledged writes that every agent has to add in each phase of an upgrade.
 const WRITES_PER_PHASE: usize = 20;
@@ -52,7 +52,7 @@ pub(crate) enum Keys {
 
 /// The settings and the directory that the agents of one test share.
 pub(crate) struct Cluster {
-    pub(crate) dir: TempDir,
+    dir: TempDir,
     keys: Keys,
     /// A loopback address of its own, so that no other test takes the port of a stopped agent.
     bind: String,
@@ -102,11 +102,20 @@ impl Cluster {
     }
 }
 
-pub(crate) fn wait_until_all_are_up(agents: &[Agent]) {
+fn wait_until_all_are_up(agents: &[Agent]) {
     for observer in agents {
         for agent in agents {
             observer.wait_for_member(&agent.name, "up");
         }
+    }
+}
+
+pub(crate) fn wait_until_ready(agents: &[Agent]) {
+    wait_until_all_are_up(agents);
+    for agent in agents {
+        eventually("the agent to be ready", || {
+            (agent.control.get("/v1/status")["ready"] == true).then_some(())
+        });
     }
 }
 
@@ -383,7 +392,7 @@ fn assert_all_have(agents: &[Agent], acknowledged: &[Acknowledged]) {
 
 #[test]
 #[ignore = "needs the agent of a release: run .ci/compat"]
-fn a_send_reaches_or_names_a_released_agent_and_succeeds_after_its_upgrade() {
+fn a_message_reaches_a_released_agent_before_and_after_its_upgrade() {
     let cluster = Cluster::new(Keys::None);
     let mut old = cluster.start(&released_agent(), "old", None);
     let mut config = gossip_mio::Config::new("sender", "127.0.0.1:0".parse().unwrap());
@@ -405,13 +414,8 @@ fn a_send_reaches_or_names_a_released_agent_and_succeeds_after_its_upgrade() {
     };
     let is_up = || node.read(|node| node.member(to).is_some_and(|it| it.status() == Status::Up));
     eventually("the released agent is up", || is_up().then_some(()));
-    let expected = "member old does not support direct messages: upgrade it if older than 0.3.0; otherwise build with the `messages` feature";
-    if has_capabilities(&released_version()) {
-        send(1).unwrap();
-        old.wait_for_event("message", |event| event["payload"] == "run");
-    } else {
-        assert_eq!(send(1).unwrap_err().to_string(), expected);
-    }
+    send(1).unwrap();
+    old.wait_for_event("message", |event| event["payload"] == "run");
 
     old.stop();
     let new = cluster.restart(&current_agent(), &old);

@@ -1,4 +1,4 @@
-//! The subcommands, flags, environment variables and config keys of each release still exist.
+//! The subcommands, flags, environment variables and config keys of the last release still exist.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,34 +8,34 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::agent::{Agent, command, exchange};
-use crate::release::{Subject, lines};
+use crate::release::{current_agent, last_release, lines, released_agent};
 
 #[test]
 fn subcommands_and_flags_still_parse() {
-    check_commands(&Subject::current());
+    check_commands(&current_agent());
 }
 
 #[test]
 fn environment_variables_still_take_effect() {
-    check_variables(&Subject::current());
+    check_variables(&current_agent());
 }
 
 #[test]
 fn config_keys_are_still_read() {
-    check_config(&Subject::current());
+    check_config(&current_agent());
 }
 
 #[test]
 #[ignore = "needs the agent of a release: run .ci/compat"]
 fn the_recorded_options_match_the_released_agent_and_are_complete() {
-    let release = Subject::released();
-    check_commands(&release);
-    check_variables(&release);
-    check_config(&release);
+    let program = released_agent();
+    check_commands(&program);
+    check_variables(&program);
+    check_config(&program);
 
     let dir = tempfile::tempdir().unwrap();
-    let output = |args: &[&str]| stdout(&release.program, dir.path(), args);
-    let listed = |file| lines(&release.recordings(file)[0]);
+    let output = |args: &[&str]| stdout(&program, dir.path(), args);
+    let listed = |file| lines(&last_release().file(file));
 
     // Unlike the help, the completion script has a generated layout.
     let commands = listed("commands.txt");
@@ -60,7 +60,7 @@ fn the_recorded_options_match_the_released_agent_and_are_complete() {
         );
     }
 
-    let file = &release.recordings("config.toml")[0];
+    let file = &last_release().file("config.toml");
     let printed = output(&["config", "print", file.to_str().unwrap()]);
     assert_eq!(
         settings(&printed),
@@ -110,10 +110,10 @@ fn flags_in_fish_completions(script: &str) -> Vec<(String, String)> {
 }
 
 /// A trailing `--help` makes the program parse the arguments before it and execute nothing.
-fn check_commands(subject: &Subject) {
+fn check_commands(program: &Path) {
     let dir = tempfile::tempdir().unwrap();
     let parses = |line: &str| {
-        let mut command = command(&subject.program, dir.path());
+        let mut command = command(program, dir.path());
         let output = command
             .args(line.split(' ').skip(1))
             .arg("--help")
@@ -135,25 +135,21 @@ fn check_commands(subject: &Subject) {
     ] {
         assert!(parses(wrong).is_err(), "{wrong}");
     }
-    let files = subject.recordings("commands.txt");
-    // Each release repeats the lines of the previous one.
-    let lines: BTreeSet<_> = files.iter().flat_map(|file| lines(file)).collect();
+    let lines = lines(&last_release().file("commands.txt"));
     let errors: Vec<_> = lines.iter().filter_map(|line| parses(line).err()).collect();
     assert!(errors.is_empty(), "{}", errors.concat());
 }
 
-fn check_variables(subject: &Subject) {
-    for listings in subject.grouped_listings("variables.txt") {
-        let silent_seed = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let seed = silent_seed.local_addr().unwrap().to_string();
-        let lines = lines(&listings[0])
-            .into_iter()
-            .map(|line| line.replace("{seed}", &seed));
-        let lines: Vec<_> = lines.collect();
-        let groups: Vec<_> = lines.split(|line| line == "---").collect();
-        for group in &groups {
-            check_group_of_variables(&subject.program, groups[0], group);
-        }
+fn check_variables(program: &Path) {
+    let silent_seed = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let seed = silent_seed.local_addr().unwrap().to_string();
+    let lines = lines(&last_release().file("variables.txt"))
+        .into_iter()
+        .map(|line| line.replace("{seed}", &seed));
+    let lines: Vec<_> = lines.collect();
+    let groups: Vec<_> = lines.split(|line| line == "---").collect();
+    for group in &groups {
+        check_group_of_variables(program, groups[0], group);
     }
 }
 
@@ -237,13 +233,12 @@ fn settings(text: &str) -> BTreeSet<String> {
     settings
 }
 
-fn check_config(subject: &Subject) {
+fn check_config(program: &Path) {
     let dir = tempfile::tempdir().unwrap();
-    for file in subject.recordings("config.toml") {
-        let args = ["config", "print", file.to_str().unwrap()];
-        let printed = settings(&stdout(&subject.program, dir.path(), &args));
-        let given = settings(&fs::read_to_string(&file).unwrap());
-        let ignored: Vec<_> = given.difference(&printed).collect();
-        assert!(ignored.is_empty(), "no longer read: {ignored:#?}");
-    }
+    let file = last_release().file("config.toml");
+    let args = ["config", "print", file.to_str().unwrap()];
+    let printed = settings(&stdout(program, dir.path(), &args));
+    let given = settings(&fs::read_to_string(&file).unwrap());
+    let ignored: Vec<_> = given.difference(&printed).collect();
+    assert!(ignored.is_empty(), "no longer read: {ignored:#?}");
 }

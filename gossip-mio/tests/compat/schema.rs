@@ -1,4 +1,4 @@
-//! The JSON fields of each release still exist, with the same types.
+//! The JSON fields of the last release still exist, with the same types.
 //!
 //! The tests in `tests/cli` hold the agent to `ops/schema.json`. Comparing that file with the
 //! schema of a release therefore also covers the events that no test here provokes.
@@ -9,21 +9,19 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::release::Subject;
+use crate::release::last_release;
 
 #[test]
 fn the_schema_keeps_every_field_value_and_type() {
     let current = Path::new(env!("CARGO_MANIFEST_DIR")).join("ops/schema.json");
     let current = Schema::read(&current).outline();
-    for file in Subject::current().recordings("schema.json") {
-        let released = Schema::read(&file).outline();
-        let lost: Vec<_> = released.facts.difference(&current.facts).collect();
-        assert!(lost.is_empty(), "no longer in the schema: {lost:#?}");
-        for (path, types) in &released.types {
-            let now = current.types.get(path);
-            let is_kept = now.is_some_and(|now| now.is_subset(types));
-            assert!(is_kept, "{path} was {types:?} and is now {now:?}");
-        }
+    let released = Schema::read(&last_release().file("schema.json")).outline();
+    let lost: Vec<_> = released.facts.difference(&current.facts).collect();
+    assert!(lost.is_empty(), "no longer in the schema: {lost:#?}");
+    for (path, types) in &released.types {
+        let now = current.types.get(path);
+        let is_kept = now.is_some_and(|now| now.is_subset(types));
+        assert!(is_kept, "{path} was {types:?} and is now {now:?}");
     }
 }
 

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use gossip_mio::Store;
@@ -18,10 +17,7 @@ use gossip_mio::gossip_core::{
 use serde_json::{Value, json};
 
 use crate::agent::{Agent, command, eventually};
-use crate::release::{
-    Subject, current_agent, has_capabilities, has_journal, record_into, released_agent,
-    released_version,
-};
+use crate::release::{current_agent, last_release, record_into, released_agent, releases, tar};
 
 const CLUSTER: &str = "fixture";
 
@@ -66,11 +62,9 @@ fn formats(version: &str) -> RangeInclusive<u8> {
 }
 
 fn check_recordings(shutdown: Shutdown) {
-    let current = Subject::current();
-    for (index, version) in current.versions().enumerate() {
-        for format in formats(version) {
-            let archives = current.recordings(&shutdown.archive(format));
-            check(&archives[index], format);
+    for release in releases() {
+        for format in formats(&release.version) {
+            check(&release.file(&shutdown.archive(format)), format);
         }
     }
 }
@@ -90,11 +84,10 @@ fn the_state_directory_of_a_killed_agent_opens_with_all_its_contents() {
 fn state_directories_that_the_release_writes_now_open() {
     let scratch = tempfile::tempdir().unwrap();
     let into = record_into().unwrap_or_else(|| scratch.path().to_owned());
-    for format in formats(&released_version()) {
+    for format in formats(&last_release().version) {
         for shutdown in [Shutdown::Closed, Shutdown::Killed] {
             let archive = into.join(shutdown.archive(format));
-            let is_capable = has_capabilities(&released_version());
-            write(&released_agent(), (format, is_capable), shutdown, &archive);
+            write(&released_agent(), format, shutdown, &archive);
             check(&archive, format);
         }
     }
@@ -109,42 +102,6 @@ fn journal_fixture() -> PathBuf {
 #[test]
 fn a_store_whose_journal_is_in_use_opens_with_all_its_contents() {
     check(&journal_fixture(), 3);
-}
-
-#[test]
-#[ignore = "needs the agent of a release: run .ci/compat"]
-fn the_release_refuses_a_journal_until_the_current_agent_has_stopped_cleanly() {
-    let dir = tempfile::tempdir().unwrap();
-    let (dir, args) = (dir.path(), ["--state", "state"]);
-    let mut agent = Agent::start(&current_agent(), dir, "a", &args);
-    for value in ["first", "last"] {
-        let put = json!({ "key": "key", "value": value });
-        agent.control.post("/v1/put", &put);
-    }
-    agent.kill();
-    let mut dump = command(&released_agent(), dir);
-    let refused = dump
-        .args(["store", "dump", "state/a.redb"])
-        .output()
-        .unwrap();
-    let error = String::from_utf8_lossy(&refused.stderr);
-    assert!(
-        !refused.status.success() && error.contains("format 4"),
-        "{refused:?}"
-    );
-
-    Agent::start(&current_agent(), dir, "a", &args).stop();
-    let agent = Agent::start(&released_agent(), dir, "a", &args);
-    assert_eq!(agent.control.entries("key")[0]["value"], "last");
-}
-
-/// Closes the store of the killed agent `a` as a clean stop would, if the release requires that.
-pub(crate) fn prepare_rollback(dir: &Path) {
-    if has_journal(&released_version()) {
-        return;
-    }
-    let store = Store::open(dir.join("state/a.redb"), Duration::ZERO).unwrap();
-    assert_eq!(store.close(), Ok(()));
 }
 
 /// The keys with a single value and no TTL.
@@ -184,7 +141,7 @@ fn key(text: &str) -> Key {
 }
 
 /// Has `program` write a state directory with every kind of record, and packs it.
-fn write(program: &Path, (format, is_capable): (u8, bool), shutdown: Shutdown, archive: &Path) {
+fn write(program: &Path, format: u8, shutdown: Shutdown, archive: &Path) {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let mut a = Agent::start(
@@ -211,24 +168,17 @@ fn write(program: &Path, (format, is_capable): (u8, bool), shutdown: Shutdown, a
     let (c, _events) = gossip_mio::spawn(config).unwrap();
     a.wait_for_member("c", "up");
     for (agent, by) in [(&b, 50), (&a, -8)] {
-        if is_capable {
-            let add = json!({ "key": "counter", "by": by });
-            agent.control.post("/v1/add", &add);
-        } else {
-            // The agent has no command for counters, so it receives one from the library node.
-            c.add(key("counter"), by).unwrap();
-        }
+        let add = json!({ "key": "counter", "by": by });
+        agent.control.post("/v1/add", &add);
     }
-    if is_capable {
-        for agent in [&a, &b] {
-            eventually("the agent to know its cluster", || {
-                (agent.control.get("/v1/status")["ready"] == true).then_some(())
-            });
-        }
-        let put = |key| json!({ "operation": "put", "key": key, "value": "atomic" });
-        let batch = json!({ "operations": [put("batch/1"), put("batch/2")] });
-        b.control.post("/v1/batch", &batch);
+    for agent in [&a, &b] {
+        eventually("the agent to know its cluster", || {
+            (agent.control.get("/v1/status")["ready"] == true).then_some(())
+        });
     }
+    let put = |key| json!({ "operation": "put", "key": key, "value": "atomic" });
+    let batch = json!({ "operations": [put("batch/1"), put("batch/2")] });
+    b.control.post("/v1/batch", &batch);
 
     if format >= 3 {
         a.control.put_member_state("shard", "own");
@@ -300,12 +250,6 @@ fn provenance(agent: &Agent) -> Value {
             ])
         })
         .collect()
-}
-
-pub(crate) fn tar(mode: &str, archive: &Path, dir: &Path, members: &[&str]) {
-    let mut tar = Command::new("tar");
-    tar.arg(mode).arg(archive).arg("-C").arg(dir).args(members);
-    assert!(tar.status().unwrap().success(), "{tar:?}");
 }
 
 /// Opens a fresh copy in each of the three ways, because opening may repair or migrate the store.

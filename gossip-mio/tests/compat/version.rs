@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::agent::{Agent, command, eventually};
 use crate::cluster::{Cluster, Keys};
-use crate::release::{Subject, current_agent, released_agent, released_version};
+use crate::release::{current_agent, last_release, released_agent, releases};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -19,7 +19,7 @@ fn output(args: &[&str]) -> String {
 fn the_agent_does_not_use_the_version_of_a_release() {
     assert_eq!(output(&["--version"]), format!("gossip {VERSION}\n"));
     assert!(
-        Subject::current().versions().all(|it| it != VERSION),
+        releases().iter().all(|it| it.version != VERSION),
         "{VERSION} is released: raise the version in Cargo.toml"
     );
 }
@@ -30,7 +30,7 @@ fn status_and_doctor_name_the_version_of_each_agent() {
     let cluster = Cluster::new(Keys::None);
     let old = cluster.start(&released_agent(), "old", None);
     let new = cluster.start(&current_agent(), "new", Some(&old));
-    let released = released_version();
+    let released = last_release().version;
     let status = |agent: &Agent| output(&["status", "--socket", agent.control.0.to_str().unwrap()]);
     for (agent, version) in [(&old, released.as_str()), (&new, VERSION)] {
         let status = status(agent);

@@ -143,16 +143,9 @@ const RELEASE_TESTS: &[Test] = &[
     ("upgrade_and_rollback_with_stores", &[SHAPING], || procedures::upgrade_and_rollback(Disk)),
 ];
 
-/// These also run if that release is 0.2.0.
-#[rustfmt::skip]
-const SMALL_VALUE_TESTS: &[Test] = &[
-    ("rollback_past_a_large_value", &[SHAPING], procedures::rollback_past_a_large_value),
-];
-
 fn main() -> ExitCode {
     let tests = match procedures::released_agent() {
         None => TESTS.to_vec(),
-        Some(_) if procedures::has_small_values() => [RELEASE_TESTS, SMALL_VALUE_TESTS].concat(),
         Some(_) => RELEASE_TESTS.to_vec(),
     };
     if let Ok(selected) = env::var(SELECTED) {

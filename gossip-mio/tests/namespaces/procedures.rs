@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use std::{env, fs};
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::agent::{Agent, GOSSIP, until_within};
 use crate::network::Host;
@@ -26,33 +26,11 @@ const HASH_METRIC: &str = "gossip_map_hash";
 /// Only a failing test reaches this. A released agent is built without optimisation.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// The size of the map, and the rate of the links that it crosses.
-#[derive(Clone, Copy)]
-struct Load {
-    keys: usize,
-    value_bytes: usize,
-    rate: &'static str,
-}
+/// The map starts with 40 MiB.
+const KEYS: usize = 40;
+const VALUE_BYTES: usize = 1 << 20;
 
-impl Load {
-    const fn is_large(self) -> bool {
-        self.value_bytes > SMALL_VALUES.value_bytes
-    }
-}
-
-/// 40 MiB.
-const LARGE_VALUES: Load = Load {
-    keys: 40,
-    value_bytes: 1 << 20,
-    rate: "100mbit",
-};
-
-/// The largest values of 0.2.0. They take as long to transfer, and far less time to write.
-const SMALL_VALUES: Load = Load {
-    keys: 2048,
-    value_bytes: 1024,
-    rate: "5mbit",
-};
+const LINK_RATE: &str = "100mbit";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Storage {
@@ -65,28 +43,26 @@ struct Cluster {
     hosts: Vec<Host>,
     agents: Vec<Agent>,
     storage: Storage,
-    load: Load,
     /// The acknowledged writes.
     expected: BTreeMap<String, String>,
 }
 
 impl Cluster {
-    fn start(program: &str, storage: Storage, load: Load) -> Self {
+    fn start(program: &str, storage: Storage) -> Self {
         let manual = fs::read_to_string(MANUAL).unwrap();
         for command in [LEAVE, WAIT, &format!("{HASH} | grep ^{HASH_METRIC}")] {
             let line = format!("gossip {command}");
             assert!(manual.contains(&line), "the manual lacks `{line}`");
         }
         let mut cluster = Self {
-            hosts: Host::shaped_network(3, load.rate),
+            hosts: Host::shaped_network(3, LINK_RATE),
             agents: Vec::new(),
             storage,
-            load,
             expected: BTreeMap::new(),
         };
         (0..3).for_each(|n| cluster.start_agent(n, program));
         cluster.agents.iter().for_each(|agent| agent.run(WAIT));
-        cluster.write(0, "first", load.keys);
+        cluster.write(0, "first", KEYS);
         cluster.await_equal_hashes();
         cluster
     }
@@ -108,15 +84,10 @@ impl Cluster {
         for index in 0..keys {
             let key = format!("{prefix}/{index}");
             let pattern = format!("{key};");
-            let mut value = pattern.repeat(self.load.value_bytes.div_ceil(pattern.len()));
-            value.truncate(self.load.value_bytes);
+            let mut value = pattern.repeat(VALUE_BYTES.div_ceil(pattern.len()));
+            value.truncate(VALUE_BYTES);
             // Large values bypass JSON, which is slow without optimisation.
-            if self.load.is_large() {
-                self.agents[n].request(&format!("POST /v1/raw/{key}"), &value);
-            } else {
-                let put = json!({ "key": key, "value": value });
-                self.agents[n].request("POST /v1/put", &put.to_string());
-            }
+            self.agents[n].request(&format!("POST /v1/raw/{key}"), &value);
             self.expected.insert(key, value);
         }
     }
@@ -132,21 +103,15 @@ impl Cluster {
     /// Replaces each agent in turn, right after it has accepted writes that take a while to send.
     fn roll(&mut self, label: &str, program: &str) {
         for n in 0..self.agents.len() {
-            self.write(n, &format!("{label}{n}"), self.load.keys / 20);
+            self.write(n, &format!("{label}{n}"), KEYS / 20);
             self.stop(n);
             self.start_agent(n, program);
             self.agents[n].run(WAIT);
-            if needs_hash_check(program) {
-                self.await_equal_hashes();
-            }
             self.assert_has_every_key(n);
         }
     }
 
     fn stop(&mut self, n: usize) {
-        if needs_hash_check(&self.agents[n].program) {
-            self.await_equal_hashes();
-        }
         let mut agent = self.agents.remove(n);
         agent.run(LEAVE);
         agent.wait_for_exit();
@@ -171,10 +136,8 @@ impl Cluster {
         for agent in &self.agents {
             assert!(agent.stdout(HASH).contains(&hash(agent)));
             let mut map = previews(agent);
-            if self.load.is_large() {
-                for (key, value) in &mut map {
-                    *value = agent.request(&format!("GET /v1/raw/{key}"), "");
-                }
+            for (key, value) in &mut map {
+                *value = agent.request(&format!("GET /v1/raw/{key}"), "");
             }
             assert!(map == self.expected, "the map has changed");
         }
@@ -205,71 +168,21 @@ pub(crate) fn previews(agent: &Agent) -> BTreeMap<String, String> {
     }
 }
 
-/// The agent of the release under test, which `.ci/compat` builds.
+/// The agent of the last release, which `.ci/compat` builds.
 pub(crate) fn released_agent() -> Option<String> {
     env::var("COMPAT_AGENT").ok()
 }
 
-/// Whether the release under test has the limits of 0.2.0.
-pub(crate) fn has_small_values() -> bool {
-    env::var("COMPAT_VERSION").is_ok_and(|version| version == "0.2.0")
-}
-
-/// Whether the manual compares hashes before this agent stops and after it starts. Later releases
-/// hand over their writes, and are not synced without the map.
-fn needs_hash_check(program: &str) -> bool {
-    let predates_hand_over = |version: String| matches!(version.as_str(), "0.2.0" | "0.3.0");
-    program != GOSSIP && env::var("COMPAT_VERSION").is_ok_and(predates_hand_over)
-}
-
 pub(crate) fn restart(storage: Storage) {
-    let mut cluster = Cluster::start(GOSSIP, storage, LARGE_VALUES);
+    let mut cluster = Cluster::start(GOSSIP, storage);
     cluster.roll("restart", GOSSIP);
     cluster.assert_nothing_is_lost();
 }
 
 pub(crate) fn upgrade_and_rollback(storage: Storage) {
     let old = released_agent().unwrap();
-    let load = if has_small_values() {
-        SMALL_VALUES
-    } else {
-        LARGE_VALUES
-    };
-    let mut cluster = Cluster::start(&old, storage, load);
+    let mut cluster = Cluster::start(&old, storage);
     cluster.roll("upgrade", GOSSIP);
     cluster.roll("rollback", &old);
-    cluster.assert_nothing_is_lost();
-}
-
-/// The map holds a value that 0.2.0 cannot receive, so the stores have a format that it refuses.
-pub(crate) fn rollback_past_a_large_value() {
-    let old = released_agent().unwrap();
-    let load = Load {
-        keys: 50,
-        ..SMALL_VALUES
-    };
-    let mut cluster = Cluster::start(GOSSIP, Storage::Disk, load);
-    cluster.agents[0].run(&format!("put large={}", "x".repeat(2000)));
-    cluster.await_equal_hashes();
-    let start_without_store = |cluster: &mut Cluster, n| {
-        cluster.stop(n);
-        fs::rename(format!("/run/state{n}"), format!("/run/aside{n}")).unwrap();
-        cluster.start_agent(n, &old);
-        cluster.agents[n].run(WAIT);
-    };
-
-    // The wait passes although the agent lacks keys; it has the small ones only if they are still
-    // among the recent batches (rule M6h). The hash check stops the rollback.
-    start_without_store(&mut cluster, 2);
-    assert!(!previews(&cluster.agents[2]).contains_key("large"));
-    assert_ne!(hash(&cluster.agents[2]), hash(&cluster.agents[0]));
-
-    cluster.agents[0].run("delete large");
-    cluster.await_equal_hashes();
-    for n in [1, 0] {
-        start_without_store(&mut cluster, n);
-        cluster.await_equal_hashes();
-        cluster.assert_has_every_key(n);
-    }
     cluster.assert_nothing_is_lost();
 }
