@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::entry;
 use super::export_marks::Marks;
-use super::stream::{Utf8Reader, without_line_break};
+use super::stream::{MALFORMED, Utf8Reader, without_line_break};
+use super::text::CONTAINS_NUL;
 
 /// The maximum size of an import, in bytes.
 pub(crate) const MAX_IMPORT_BYTES: usize = 1 << 30;
@@ -32,8 +33,6 @@ const CR_ALONE: &str = "the lines end in CR alone: save the file with LF or CRLF
 
 /// A smaller `expires_ms` is a duration or a time in seconds, and would be skipped as expired.
 const MIN_EXPIRES_MS: u64 = 100_000_000_000;
-
-const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 
 /// One line, as it is written.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -216,8 +215,7 @@ impl<R: BufRead> RecordReader<R> {
                 }
                 return Ok(None);
             }
-            // Concatenated files have a byte order mark on later lines too.
-            let text = self.buffer.strip_prefix(UTF8_BOM).unwrap_or(&self.buffer);
+            let text = self.buffer.as_slice();
             self.marks.count(text);
             if is_blank_or_comment(text) {
                 continue;
@@ -306,14 +304,21 @@ fn other_format(line: &[u8]) -> Option<&'static str> {
 }
 
 fn parse(bytes: &[u8]) -> Result<RecordLine, String> {
-    if bytes.starts_with(&[0x1f, 0x8b]) {
+    // The second byte of gzip's signature is not text.
+    if bytes.starts_with(&[0x1f, MALFORMED]) {
         return Err("the input is compressed: pipe it through gunzip".into());
     }
     if let Some(sentence) = other_format(bytes) {
         return Err(sentence.to_owned());
     }
+    if bytes.contains(&0) {
+        return Err(format!("the line {CONTAINS_NUL}: save the file as UTF-8"));
+    }
     let text = std::str::from_utf8(bytes);
-    let text = text.map_err(|_| "the line is not valid UTF-8: save the file as UTF-8")?;
+    let text = text.map_err(|_| "the line is not valid UTF-8 or UTF-16: save the file as UTF-8")?;
+    if text.starts_with('\u{feff}') {
+        return Err("a byte order mark is inside the input: import each file separately".into());
+    }
     if is_comment(bytes) {
         return Err(CR_ALONE.to_owned());
     }

@@ -1,98 +1,67 @@
 //! Bounded reading of text that arrives line by line, in the encodings of [`super::text`].
 
 use std::io::{self, BufRead, ErrorKind, Read};
+use std::ops::Range;
 
-use super::text::{self, ByteOrder};
+use encoding_rs::{Decoder, DecoderResult, UTF_8};
 
 /// How much of an overlong line is skipped before the input counts as not being text.
 const MAX_SKIPPED_BYTES: u64 = 64 << 20;
 
-/// Converts UTF-16 input to UTF-8, and passes any other input through.
+/// Stands for a malformed sequence in decoded input. It never occurs in UTF-8.
+pub(super) const MALFORMED: u8 = 0xff;
+
+const BUFFER_BYTES: usize = 8192;
+
+/// Decodes input to UTF-8, without its byte order mark.
+///
+/// A malformed sequence becomes [`MALFORMED`], so that the caller can refuse its line and read on.
+/// `encoding_rs_io` would write U+FFFD instead, which is valid text.
 pub(crate) struct Utf8Reader<R> {
     input: R,
-    encoding: Encoding,
-    /// Bytes that are returned before more input is read.
-    pending: Vec<u8>,
-}
-
-#[derive(Clone, Copy)]
-enum Encoding {
-    Unknown,
-    Other,
-    Utf16(ByteOrder),
+    /// `None` after the end of the input.
+    decoder: Option<Decoder>,
+    buffer: Vec<u8>,
+    unread: Range<usize>,
 }
 
 impl<R: BufRead> Utf8Reader<R> {
-    pub(crate) const fn new(input: R) -> Self {
+    pub(crate) fn new(input: R) -> Self {
         Self {
             input,
-            encoding: Encoding::Unknown,
-            pending: Vec::new(),
+            // A byte order mark overrides the decoder's encoding.
+            decoder: Some(UTF_8.new_decoder()),
+            buffer: Vec::new(),
+            unread: 0..0,
         }
     }
-
-    fn detect(&mut self) -> io::Result<()> {
-        let mut head = Vec::new();
-        self.input.by_ref().take(2).read_to_end(&mut head)?;
-        match (text::utf16_order(&head), head.as_slice()) {
-            (Some(order), &[first, second]) => {
-                self.encoding = Encoding::Utf16(order);
-                self.convert(order([first, second]), order)
-            }
-            _ => {
-                (self.encoding, self.pending) = (Encoding::Other, head);
-                Ok(())
-            }
-        }
-    }
-
-    fn unit(&mut self, order: ByteOrder) -> io::Result<u16> {
-        let mut pair = [0; 2];
-        match self.input.read_exact(&mut pair) {
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Err(invalid_utf16()),
-            read => read.map(|()| order(pair)),
-        }
-    }
-
-    /// Converts the character that starts with the code unit `first`.
-    fn convert(&mut self, first: u16, order: ByteOrder) -> io::Result<()> {
-        let is_pair = (0xd800..0xdc00).contains(&first);
-        let second = is_pair.then(|| self.unit(order)).transpose()?;
-        let letter = char::decode_utf16([first].into_iter().chain(second)).next();
-        // UTF-32 looks like UTF-16 with NUL characters.
-        let letter = letter.and_then(Result::ok).filter(|c| *c != '\0');
-        let letter = letter.ok_or_else(invalid_utf16)?;
-        self.pending.extend(letter.encode_utf8(&mut [0; 4]).bytes());
-        Ok(())
-    }
-}
-
-fn invalid_utf16() -> io::Error {
-    let sentence = "it is neither UTF-8 nor valid UTF-16; save it as UTF-8";
-    io::Error::new(ErrorKind::InvalidData, sentence)
 }
 
 impl<R: BufRead> BufRead for Utf8Reader<R> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
-        if self.pending.is_empty() {
-            match self.encoding {
-                Encoding::Unknown => self.detect()?,
-                Encoding::Other => return self.input.fill_buf(),
-                Encoding::Utf16(_) if self.input.fill_buf()?.is_empty() => {}
-                Encoding::Utf16(order) => {
-                    let first = self.unit(order)?;
-                    self.convert(first, order)?;
-                }
+        while self.unread.is_empty()
+            && let Some(decoder) = &mut self.decoder
+        {
+            let bytes = self.input.fill_buf()?;
+            let is_last = bytes.is_empty();
+            self.buffer.resize(BUFFER_BYTES, 0);
+            let (result, read, written) =
+                decoder.decode_to_utf8_without_replacement(bytes, &mut self.buffer, is_last);
+            self.input.consume(read);
+            self.unread = 0..written;
+            if let DecoderResult::Malformed(..) = result {
+                self.buffer.insert(written, MALFORMED);
+                self.unread.end += 1;
+            }
+            if is_last {
+                self.decoder = None;
             }
         }
-        Ok(&self.pending)
+        Ok(self.buffer.get(self.unread.clone()).unwrap_or_default())
     }
 
     fn consume(&mut self, amount: usize) {
-        match self.pending.len() {
-            0 => self.input.consume(amount),
-            length => drop(self.pending.drain(..amount.min(length))),
-        }
+        self.unread.start += amount;
     }
 }
 
@@ -107,7 +76,7 @@ impl<R: BufRead> Read for Utf8Reader<R> {
 /// A line of input.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum InputLine {
-    /// The text, without a byte order mark or terminator.
+    /// The text, without its line break.
     Text(String),
     TooLong,
     NotUtf8,
@@ -123,7 +92,7 @@ pub(crate) struct LineReader<R> {
 
 impl<R: BufRead> LineReader<R> {
     /// `limit` is the maximum length of a line in bytes, without its line break.
-    pub(crate) const fn new(input: R, limit: usize) -> Self {
+    pub(crate) fn new(input: R, limit: usize) -> Self {
         Self {
             input: Utf8Reader::new(input),
             limit,
@@ -156,7 +125,6 @@ impl<R: BufRead> LineReader<R> {
         let Ok(text) = std::str::from_utf8(content) else {
             return Ok(Some(InputLine::NotUtf8));
         };
-        let text = text.strip_prefix(text::BYTE_ORDER_MARK).unwrap_or(text);
         Ok(Some(InputLine::Text(text.to_owned())))
     }
 }
@@ -182,22 +150,37 @@ mod tests {
     fn lines_are_the_same_in_every_encoding_and_an_overlong_one_is_skipped() {
         let line = |text: &str| InputLine::Text(text.to_owned());
         let expected = [line("a 🦀é "), InputLine::TooLong, line(""), line("last")];
-        for mark in ["", "\u{feff}"] {
-            let text = format!("{mark}a 🦀é \r\n{}\n\nlast", "x".repeat(40));
-            let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-            let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
-            for bytes in [text.as_bytes(), &little, &big] {
-                assert_eq!(lines(bytes).unwrap(), expected);
-            }
+        let plain = format!("a 🦀é \r\n{}\n\nlast", "x".repeat(40));
+        let marked = format!("\u{feff}{plain}");
+        let little: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let big: Vec<u8> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for bytes in [plain.as_bytes(), marked.as_bytes(), &little, &big] {
+            assert_eq!(lines(bytes).unwrap(), expected);
         }
         assert_eq!(lines(b"").unwrap(), []);
         assert_eq!(lines(b"\xe9\nx").unwrap(), [InputLine::NotUtf8, line("x")]);
     }
 
     #[test]
-    fn invalid_utf16_is_an_error() {
-        for bytes in [&b"a\0b"[..], b"a\0\0\xd8b\0", b"\xff\xfe\0\0a\0\0\0"] {
-            assert_eq!(lines(bytes).unwrap_err().kind(), ErrorKind::InvalidData);
+    fn a_malformed_sequence_spoils_only_its_line() {
+        for bytes in [
+            &b"a\n\xf0\x9f"[..],
+            b"\xff\xfea\0\n\0b",
+            b"\xff\xfea\0\n\0\0\xd8",
+            b"\xff\xfea\0\n\0\0\xd8b\0\n\0",
+        ] {
+            let expected = [InputLine::Text("a".to_owned()), InputLine::NotUtf8];
+            assert_eq!(lines(bytes).unwrap(), expected, "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn input_larger_than_the_buffer_is_decoded_whole() {
+        let text = "é語🦀\u{fffd}".repeat(BUFFER_BYTES);
+        let marked = format!("\u{feff}{text}");
+        let wide: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.as_bytes(), &wide] {
+            assert_eq!(io::read_to_string(Utf8Reader::new(bytes)).unwrap(), text);
         }
     }
 

@@ -1,5 +1,5 @@
-//! Bounded reading of text as editors and shells save it: UTF-8 or UTF-16, with or without a byte
-//! order mark, and with any line ending.
+//! Bounded reading of text as editors and shells save it: UTF-8, or UTF-16 with a byte order mark,
+//! and with any line ending.
 //!
 //! Errors do not name the source, so that the caller can say what it is for.
 
@@ -8,13 +8,16 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read, Seek};
 use std::path::{Path, PathBuf};
 
+use encoding_rs::{DecoderResult, UTF_8};
 use serde::{Serialize, Serializer};
 use zeroize::Zeroizing;
 
 /// The maximum size of a configuration, key or token file, in bytes.
 pub(crate) const SETTINGS_LIMIT: usize = 1 << 20;
 
-pub(crate) const BYTE_ORDER_MARK: char = '\u{feff}';
+/// The problem of a line in an unsupported encoding whose bytes happen to decode.
+pub(super) const CONTAINS_NUL: &str =
+    "contains NUL, as in UTF-32 or in UTF-16 without a byte order mark";
 
 /// Reads a file or a pipe of at most `limit` bytes as text whose lines end in LF.
 pub(crate) fn read(path: &Path, limit: usize) -> io::Result<Zeroizing<String>> {
@@ -81,49 +84,41 @@ pub(crate) fn serialize_path<S: Serializer>(
         .serialize(to)
 }
 
-/// Converts two bytes of UTF-16 to a code unit.
-pub(super) type ByteOrder = fn([u8; 2]) -> u16;
-
-/// The byte order of text that starts with `head`, if it is UTF-16. Without a byte order mark, the
-/// first character has to be ASCII.
-pub(super) fn utf16_order(head: &[u8]) -> Option<ByteOrder> {
-    match head {
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => Some(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => Some(u16::from_be_bytes),
-        _ => None,
-    }
+fn decode(bytes: &[u8]) -> io::Result<Zeroizing<String>> {
+    // A byte order mark overrides the decoder's encoding.
+    let mut decoder = UTF_8.new_decoder();
+    let capacity = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+    let capacity = capacity.ok_or(ErrorKind::FileTooLarge)?;
+    // The decoder never grows this buffer, so it leaves no copy behind.
+    let mut decoded = Zeroizing::new(String::with_capacity(capacity));
+    let (result, _) = decoder.decode_to_string_without_replacement(bytes, &mut decoded, true);
+    let text = with_line_feeds(&decoded);
+    let problem = if let Some(index) = text.lines().position(|line| line.contains('\0')) {
+        format!("line {} {CONTAINS_NUL}", index + 1)
+    } else if let Some(index) = text.lines().position(|line| line.starts_with('\u{feff}')) {
+        // In concatenated files, it would become part of a token.
+        format!("line {} has an extra byte order mark", index + 1)
+    } else if result == DecoderResult::InputEmpty {
+        return Ok(text);
+    } else {
+        let line = text.matches('\n').count() + 1;
+        format!("line {line} is not valid {}", decoder.encoding().name())
+    };
+    let sentence = format!("{problem}; save the file as UTF-8");
+    Err(io::Error::new(ErrorKind::InvalidData, sentence))
 }
 
-fn decode(bytes: &[u8]) -> io::Result<Zeroizing<String>> {
-    // The text never outgrows this, so it leaves no copy behind.
-    let mut text = Zeroizing::new(String::with_capacity(bytes.len().saturating_mul(2)));
-    let mut previous = None;
-    let mut push = |letter: char| {
-        match (previous, letter) {
-            // Concatenated files have a byte order mark on later lines too.
-            (None | Some('\r' | '\n'), BYTE_ORDER_MARK) | (Some('\r'), '\n') => {}
-            (_, '\r') => text.push('\n'),
-            _ => text.push(letter),
+/// Replaces CRLF and CR with LF. `str::replace` would free its buffers without zeroing them.
+fn with_line_feeds(text: &str) -> Zeroizing<String> {
+    let mut result = Zeroizing::new(String::with_capacity(text.len()));
+    let lines = text.split("\r\n").flat_map(|part| part.split('\r'));
+    for (index, line) in lines.enumerate() {
+        if index > 0 {
+            result.push('\n');
         }
-        previous = Some(letter);
-    };
-    let (encoding, is_valid) = if let Some(order) = utf16_order(bytes) {
-        let (pairs, rest) = bytes.as_chunks();
-        let mut letters = char::decode_utf16(pairs.iter().copied().map(order));
-        // UTF-32 looks like UTF-16 with NUL characters.
-        let is_valid = letters.all(|one| one.ok().filter(|c| *c != '\0').map(&mut push).is_some());
-        ("UTF-16", is_valid && rest.is_empty())
-    } else {
-        let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-        valid.chars().for_each(push);
-        ("UTF-8", valid.len() == bytes.len())
-    };
-    if is_valid {
-        return Ok(text);
+        result.push_str(line);
     }
-    let line = text.matches('\n').count() + 1;
-    let sentence = format!("line {line} is not valid {encoding}; save the file as UTF-8");
-    Err(io::Error::new(ErrorKind::InvalidData, sentence))
+    result
 }
 
 #[cfg(test)]
@@ -145,18 +140,16 @@ mod tests {
     #[test]
     fn every_encoding_and_line_ending_gives_the_same_text() {
         let clean = "a = \"é 語 🦀\"\n\n# b\n".repeat(1000);
-        for mark in ["", "\u{feff}"] {
-            for ending in ["\n", "\r\n", "\r"] {
-                let text = format!("{mark}{}", clean.replace('\n', ending));
-                let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-                let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
-                for bytes in [text.as_bytes(), &little, &big] {
-                    assert_eq!(text_of(bytes).unwrap(), clean, "{mark:?} {ending:?}");
-                }
+        for ending in ["\n", "\r\n", "\r"] {
+            let plain = clean.replace('\n', ending);
+            let marked = format!("\u{feff}{plain}");
+            let little: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let big: Vec<u8> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
+            for bytes in [plain.as_bytes(), marked.as_bytes(), &little, &big] {
+                assert_eq!(text_of(bytes).unwrap(), clean, "{ending:?}");
             }
         }
         assert_eq!(text_of(b"").unwrap(), "");
-        assert_eq!(text_of("a\n\u{feff}b".as_bytes()).unwrap(), "a\nb");
     }
 
     #[test]
@@ -165,7 +158,11 @@ mod tests {
             (&b"a\r\nb\r\n# caf\xe9\r\n"[..], "line 3 is not valid UTF-8"),
             (b"\xff\xfea\0\n\0b", "line 2 is not valid UTF-16"),
             (b"\xff\xfe\0\xd8a\0", "line 1 is not valid UTF-16"),
-            (b"\xff\xfe\0\0a\0\0\0", "line 1 is not valid UTF-16"),
+            (b"\xff\xfe\0\0a\0\0\0", "line 1 contains NUL"),
+            (b"a\0b\0", "line 1 contains NUL"),
+            (b"a\n\0b", "line 2 contains NUL"),
+            (b"#\n\xef\xbb\xbfa", "line 2 has an extra byte order mark"),
+            (b"\xef\xbb", "line 1 is not valid UTF-8"),
         ] {
             let error = text_of(bytes).unwrap_err();
             assert!(error.starts_with(expected), "{error}");

@@ -255,15 +255,16 @@ fn files_are_read_as_editors_save_them() {
     let saved = format!("\u{feff}# a backup\r\n{saved}");
     succeeded(&import(&a, saved));
     assert_eq!(compact_export(&a), plain);
-    for text in [format!("\u{feff}{plain}"), plain.clone()] {
-        for encode in [u16::to_le_bytes, u16::to_be_bytes] {
-            let bytes: Vec<_> = text.encode_utf16().flat_map(encode).collect();
-            assert_fails(&import(&a, &bytes[..bytes.len() - 1]), 2, "UTF-16");
-            run(&a, "delete --all");
-            succeeded(&import(&a, bytes));
-            assert_eq!(compact_export(&a), plain);
-        }
+    let marked = format!("\u{feff}{plain}");
+    for encode in [u16::to_le_bytes, u16::to_be_bytes] {
+        let bytes: Vec<_> = marked.encode_utf16().flat_map(encode).collect();
+        assert_fails(&import(&a, &bytes[..bytes.len() - 1]), 2, "UTF-16");
+        assert_fails(&import(&a, &bytes[2..]), 2, "without a byte order mark");
+        run(&a, "delete --all");
+        succeeded(&import(&a, bytes));
+        assert_eq!(compact_export(&a), plain);
     }
+    assert_fails(&import(&a, marked.repeat(2)), 2, "byte order mark");
     assert_fails(&import(&a, numbered(2, "v").replace('\n', "\r")), 2, "CR");
     let commented = format!("# a backup\n{plain}").replace('\n', "\r");
     assert_fails(&import(&a, commented), 2, "CR");

@@ -37,7 +37,7 @@ pub(super) fn read(path: &Path) -> Result<Contents, String> {
 
 /// All certificates in a file, at least one. Other blocks are ignored.
 pub(super) fn certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let text = normalise(bytes);
+    let text = normalise(bytes)?;
     let found: Vec<_> = parse(&text)?;
     if !found.is_empty() {
         return Ok(found);
@@ -60,7 +60,7 @@ pub(super) fn certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>,
 
 /// The only private key in a file. Other blocks are ignored.
 pub(super) fn key(bytes: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
-    let text = normalise(bytes);
+    let text = normalise(bytes)?;
     if contains(&text, "BEGIN ENCRYPTED PRIVATE KEY") || contains(&text, "Proc-Type: 4,ENCRYPTED") {
         return Err("the key is encrypted; decrypt it with openssl pkey".to_owned());
     }
@@ -96,14 +96,16 @@ fn parse<T: PemObject>(text: &[u8]) -> Result<Vec<T>, String> {
     })
 }
 
-/// Removes what editors, shells and `cat` add: UTF-16, byte order marks, CR, white space around
-/// lines, and blocks joined without a line break.
-fn normalise(bytes: &[u8]) -> Contents {
-    let is_utf16 = bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff");
-    // PEM is ASCII, so dropping bytes decodes it. Other text can only be commentary.
-    let is_kept = |byte: &&u8| byte.is_ascii() && !(is_utf16 && **byte == 0);
+/// Removes what editors, shells and `cat` add: byte order marks, CR, white space around lines, and
+/// blocks joined without a line break.
+fn normalise(bytes: &[u8]) -> Result<Contents, String> {
+    // The parser would skip a block in UTF-16 as commentary, even within a bundle.
+    if contains(bytes, "-\0-\0-\0-\0-") {
+        return Err("it is in UTF-16; save it as ASCII or UTF-8".to_owned());
+    }
+    // PEM is ASCII, so other text can only be commentary.
     let mut ascii = Zeroizing::new(Vec::with_capacity(bytes.len()));
-    ascii.extend(bytes.iter().filter(is_kept));
+    ascii.extend(bytes.iter().filter(|byte| byte.is_ascii()));
     let mut text = Zeroizing::new(Vec::with_capacity(ascii.len() * 2 + 1));
     for line in ascii.split(|byte| matches!(byte, b'\n' | b'\r')) {
         let mut line = line.trim_ascii();
@@ -118,7 +120,7 @@ fn normalise(bytes: &[u8]) -> Contents {
         text.extend(line);
         text.push(b'\n');
     }
-    text
+    Ok(text)
 }
 
 /// Whether the bytes start like an ASN.1 sequence.

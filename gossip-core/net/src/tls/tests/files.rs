@@ -16,7 +16,7 @@ fn assert_refused(disk: &Disk, role: &str, text: &str) {
 fn the_way_a_file_was_saved_does_not_matter() {
     let (ca, other) = (Ca::new("ca"), Ca::new("other"));
     let (bundle, leaf) = (other.pem() + &ca.pem(), ca.leaf());
-    let forms: [fn(&str) -> Vec<u8>; 9] = [
+    let forms: [fn(&str) -> Vec<u8>; 8] = [
         |text| text.replace("-----BEGIN", "\u{feff}-----BEGIN").into(),
         |text| text.replace('\n', "\r\n").into(),
         |text| text.replace('\n', "\r").into(),
@@ -24,10 +24,6 @@ fn the_way_a_file_was_saved_does_not_matter() {
         |text| text.trim_end().replace("-\n-", "--").into(),
         |text| format!("# Zoë's\nBag Attributes\n    Issuer: CN=ca\n{text}# end").into(),
         |text| [b"\xe9\n", text.as_bytes()].concat(),
-        |text| {
-            let units = [0xfeff].into_iter().chain(text.encode_utf16());
-            units.flat_map(u16::to_le_bytes).collect()
-        },
         |text| {
             let curve =
                 "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----";
@@ -41,6 +37,20 @@ fn the_way_a_file_was_saved_does_not_matter() {
         fs::write(&disk.files.key, form(&leaf.key)).unwrap();
         assert_eq!(disk.try_start().err(), None, "form {index}");
         assert_eq!(pem::certificates(&form(&bundle)).unwrap().len(), 2);
+    }
+}
+
+#[test]
+fn utf16_is_refused_by_name() {
+    let ca = Ca::new("ca");
+    for order in [u16::to_le_bytes, u16::to_be_bytes] {
+        let marked = format!("\u{feff}{}{}", ca.pem(), ca.leaf().key);
+        let wide: Vec<u8> = marked.encode_utf16().flat_map(order).collect();
+        let appended = [ca.pem().as_bytes(), &wide].concat();
+        for bytes in [&wide, &wide[2..], &appended] {
+            assert!(pem::certificates(bytes).unwrap_err().contains("UTF-16"));
+            assert!(pem::key(bytes).unwrap_err().contains("UTF-16"));
+        }
     }
 }
 
