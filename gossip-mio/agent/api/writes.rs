@@ -9,29 +9,21 @@ use std::time::Duration;
 use gossip_mio::gossip_core::{
     AtomicBatch, Command, Key, MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS, NodeId, Policy, Targets,
 };
-use serde::de::{Deserializer, Error, SeqAccess, Unexpected, Visitor};
+use serde::de::{Deserializer, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 
 use super::lifecycle::Seconds;
-use crate::base::entry::{JsonKey, JsonValue};
-
-/// The beginning of the error for a batch beyond its limits.
-pub(crate) const BATCH_TOO_LARGE: &str = "the batch is too large";
-
-pub(crate) fn batch_too_large<E: Error>() -> E {
-    E::custom(format_args!(
-        "{BATCH_TOO_LARGE}, the limits are {MAX_BATCH_OPERATIONS} operations and {MAX_BATCH_BYTES} bytes: split it"
-    ))
-}
+use crate::base::entry::{JsonKey, JsonValue, WriteError};
 
 /// The TTL of a put, which has two names.
 fn ttl(
     lifetime_s: Option<Seconds>,
     ttl_s: Option<Seconds>,
-) -> Result<Option<Duration>, &'static str> {
+) -> Result<Option<Duration>, WriteError> {
     match (lifetime_s, ttl_s) {
         (Some(one), Some(other)) if one != other => {
-            Err("the fields ttl_s and lifetime_s differ: remove one")
+            let sentence = "the fields ttl_s and lifetime_s differ: remove one";
+            Err(WriteError::Invalid(sentence.to_owned()))
         }
         _ => Ok(lifetime_s.or(ttl_s).map(|ttl| ttl.0)),
     }
@@ -48,12 +40,12 @@ pub(crate) struct Put {
 }
 
 impl TryFrom<Put> for Command {
-    type Error = &'static str;
+    type Error = WriteError;
 
     fn try_from(put: Put) -> Result<Self, Self::Error> {
         Ok(Self::Put {
-            key: put.key.0,
-            value: put.value.0,
+            key: put.key.0?,
+            value: put.value.0?,
             policy: put.policy,
             lifetime: ttl(put.lifetime_s, put.ttl_s)?,
         })
@@ -64,46 +56,14 @@ impl TryFrom<Put> for Command {
 #[derive(Deserialize)]
 pub(crate) struct Batch {
     #[serde(deserialize_with = "operations")]
-    pub(crate) operations: AtomicBatch,
+    pub(crate) operations: Result<AtomicBatch, WriteError>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub(crate) enum OperationKind {
     Put,
     Delete,
-}
-
-impl<'de> Deserialize<'de> for OperationKind {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_any(KindVisitor)
-    }
-}
-
-/// Reads the name of a kind, or its index, which release 0.4.0 also accepts.
-struct KindVisitor;
-
-impl Visitor<'_> for KindVisitor {
-    type Value = OperationKind;
-
-    fn expecting(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str("put or delete")
-    }
-
-    fn visit_str<E: Error>(self, name: &str) -> Result<OperationKind, E> {
-        match name {
-            "put" => Ok(OperationKind::Put),
-            "delete" => Ok(OperationKind::Delete),
-            _ => Err(E::unknown_variant(name, &["put", "delete"])),
-        }
-    }
-
-    fn visit_u64<E: Error>(self, index: u64) -> Result<OperationKind, E> {
-        match index {
-            0 => Ok(OperationKind::Put),
-            1 => Ok(OperationKind::Delete),
-            _ => Err(E::invalid_value(Unexpected::Unsigned(index), &self)),
-        }
-    }
 }
 
 /// An object, or an array of the fields in this order. The defaults let an array end early.
@@ -121,39 +81,59 @@ struct Operation {
     ttl_s: Option<Seconds>,
 }
 
-fn operations<'de, D: Deserializer<'de>>(from: D) -> Result<AtomicBatch, D::Error> {
+impl Operation {
+    /// Appends this to a batch, and adds its size to `bytes`.
+    fn append(self, batch: AtomicBatch, bytes: &mut usize) -> Result<AtomicBatch, WriteError> {
+        let key = self.key.0?;
+        *bytes += key.as_str().len();
+        let batch = match (self.operation, self.value) {
+            (OperationKind::Delete, _) => batch.delete(key),
+            (OperationKind::Put, Some(JsonValue(value))) => {
+                let value = value?;
+                let ttl = ttl(self.lifetime_s, self.ttl_s)?;
+                *bytes += value.len();
+                batch.put_with(key, value, self.policy.unwrap_or_default(), ttl)
+            }
+            (OperationKind::Put, None) => {
+                let sentence = "a put has no value: add one, or use the operation delete";
+                return Err(WriteError::Invalid(sentence.to_owned()));
+            }
+        };
+        if batch.len() > MAX_BATCH_OPERATIONS || *bytes > MAX_BATCH_BYTES {
+            return Err(WriteError::TooLarge(format!(
+                "the batch is too large, the limits are {MAX_BATCH_OPERATIONS} operations and {MAX_BATCH_BYTES} bytes: split it"
+            )));
+        }
+        Ok(batch)
+    }
+}
+
+fn operations<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Result<AtomicBatch, WriteError>, D::Error> {
     from.deserialize_seq(BatchVisitor)
 }
 
-/// Stops at the first operation beyond the limits.
+/// Keeps nothing after the first operation that is invalid or beyond the limits.
 struct BatchVisitor;
 
 impl<'de> Visitor<'de> for BatchVisitor {
-    type Value = AtomicBatch;
+    type Value = Result<AtomicBatch, WriteError>;
 
     fn expecting(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str("a list of operations")
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<AtomicBatch, A::Error> {
-        let (mut batch, mut bytes) = (AtomicBatch::new(), 0);
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self::Value, A::Error> {
+        let mut batch = AtomicBatch::new();
+        let mut bytes = 0;
         while let Some(next) = list.next_element::<Operation>()? {
-            bytes += next.key.0.as_str().len();
-            batch = match next.operation {
-                OperationKind::Delete => batch.delete(next.key.0),
-                OperationKind::Put => {
-                    let JsonValue(value) =
-                        next.value.ok_or_else(|| Error::missing_field("value"))?;
-                    let ttl = ttl(next.lifetime_s, next.ttl_s).map_err(Error::custom)?;
-                    bytes += value.len();
-                    batch.put_with(next.key.0, value, next.policy.unwrap_or_default(), ttl)
-                }
-            };
-            if batch.len() > MAX_BATCH_OPERATIONS || bytes > MAX_BATCH_BYTES {
-                return Err(batch_too_large());
+            match next.append(batch, &mut bytes) {
+                Ok(longer) => batch = longer,
+                Err(error) => return IgnoredAny.visit_seq(list).map(|_| Err(error)),
             }
         }
-        Ok(batch)
+        Ok(Ok(batch))
     }
 }
 
@@ -163,10 +143,14 @@ pub(crate) struct Resolve {
     value: Option<JsonValue>,
 }
 
-impl From<Resolve> for Command {
-    fn from(Resolve { key, value }: Resolve) -> Self {
-        let (key, value) = (key.0, value.map(|value| value.0));
-        Self::Resolve { key, value }
+impl TryFrom<Resolve> for Command {
+    type Error = WriteError;
+
+    fn try_from(Resolve { key, value }: Resolve) -> Result<Self, WriteError> {
+        Ok(Self::Resolve {
+            key: key.0?,
+            value: value.map(|value| value.0).transpose()?,
+        })
     }
 }
 
@@ -176,9 +160,11 @@ pub(crate) struct Add {
     by: i64,
 }
 
-impl From<Add> for Command {
-    fn from(Add { key, by }: Add) -> Self {
-        Self::Add { key: key.0, by }
+impl TryFrom<Add> for Command {
+    type Error = WriteError;
+
+    fn try_from(Add { key, by }: Add) -> Result<Self, WriteError> {
+        Ok(Self::Add { key: key.0?, by })
     }
 }
 
@@ -193,10 +179,12 @@ pub(crate) struct Set {
     value: JsonValue,
 }
 
-impl From<Set> for Command {
-    fn from(Set { key, value }: Set) -> Self {
-        let value = value.0;
-        Self::Set { key, value }
+impl TryFrom<Set> for Command {
+    type Error = WriteError;
+
+    fn try_from(Set { key, value }: Set) -> Result<Self, WriteError> {
+        let value = value.0?;
+        Ok(Self::Set { key, value })
     }
 }
 
@@ -216,13 +204,15 @@ pub(crate) struct SetMany {
     changes: Vec<(Key, Option<JsonValue>)>,
 }
 
-impl From<SetMany> for Command {
-    fn from(SetMany { changes }: SetMany) -> Self {
-        let changes = changes
-            .into_iter()
-            .map(|(key, value)| (key, value.map(|it| it.0)))
-            .collect();
-        Self::SetMany { changes }
+impl TryFrom<SetMany> for Command {
+    type Error = WriteError;
+
+    fn try_from(request: SetMany) -> Result<Self, WriteError> {
+        let mut changes = Vec::new();
+        for (key, value) in request.changes {
+            changes.push((key, value.map(|it| it.0).transpose()?));
+        }
+        Ok(Self::SetMany { changes })
     }
 }
 
@@ -232,10 +222,14 @@ pub(crate) struct Broadcast {
     payload: JsonValue,
 }
 
-impl From<Broadcast> for Command {
-    fn from(broadcast: Broadcast) -> Self {
-        let (name, payload) = (broadcast.topic, broadcast.payload.0);
-        Self::Broadcast { name, payload }
+impl TryFrom<Broadcast> for Command {
+    type Error = WriteError;
+
+    fn try_from(broadcast: Broadcast) -> Result<Self, WriteError> {
+        Ok(Self::Broadcast {
+            name: broadcast.topic,
+            payload: broadcast.payload.0?,
+        })
     }
 }
 

@@ -9,11 +9,20 @@ use gossip_mio::gossip_core::{Key, KeyError, MAX_MAP_KEY, MAX_MAP_VALUE, Value, 
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, IgnoredAny, MapAccess, Visitor};
 
-/// The beginning of the error for a value beyond [`MAX_MAP_VALUE`].
-pub(crate) const VALUE_TOO_LARGE: &str = "the value is too large";
+/// What a JSON value of another type should have been.
+pub(crate) const EXPECTED_VALUE: &str =
+    "a string (put it in quotes), or an object with hex or base64";
 
-/// The end of the error for a JSON value of another type.
-pub(crate) const EXPECTED_VALUE: &str = "a string, or an object with hex or base64";
+/// Why well-formed JSON is not a valid write, in the form `problem: remedy`.
+///
+/// It is returned beside serde's errors, which can only carry text.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum WriteError {
+    #[error("{0}")]
+    Invalid(String),
+    #[error("{0}")]
+    TooLarge(String),
+}
 
 pub(crate) fn key(text: &str) -> Result<Key, String> {
     Key::new(text).map_err(|error| match error {
@@ -27,42 +36,43 @@ pub(crate) fn key(text: &str) -> Result<Key, String> {
 
 pub(crate) fn value(bytes: impl Into<Vec<u8>>) -> Result<Value, String> {
     Value::new(bytes).map_err(|ValueError(size)| {
-        format!("{VALUE_TOO_LARGE} at {size} bytes: shorten it to at most {MAX_MAP_VALUE}")
+        format!("the value is too large at {size} bytes: shorten it to at most {MAX_MAP_VALUE}")
     })
 }
 
 /// A key in JSON.
 #[derive(Debug)]
-pub(crate) struct JsonKey(pub(crate) Key);
+pub(crate) struct JsonKey(pub(crate) Result<Key, WriteError>);
 
 impl<'de> Deserialize<'de> for JsonKey {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        key(&String::deserialize(from)?)
-            .map(Self)
-            .map_err(Error::custom)
+        let text = String::deserialize(from)?;
+        Ok(Self(key(&text).map_err(WriteError::Invalid)))
     }
 }
 
 /// A value in JSON. Unlike [`Value`], it refuses input of another type without buffering it.
 #[derive(Debug)]
-pub(crate) struct JsonValue(pub(crate) Value);
+pub(crate) struct JsonValue(pub(crate) Result<Value, WriteError>);
 
 impl<'de> Deserialize<'de> for JsonValue {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        value(from.deserialize_any(BytesVisitor)?)
-            .map(Self)
-            .map_err(Error::custom)
+        let bytes = from.deserialize_any(BytesVisitor)?;
+        let checked = bytes.and_then(|bytes| value(bytes).map_err(WriteError::TooLarge));
+        Ok(Self(checked))
     }
 }
 
 pub(super) fn optional_key<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Key>, D::Error> {
-    Ok(Option::deserialize(from)?.map(|JsonKey(key)| key))
+    let key = Option::deserialize(from)?.map(|JsonKey(key)| key);
+    key.transpose().map_err(Error::custom)
 }
 
 pub(super) fn optional_value<'de, D: Deserializer<'de>>(
     from: D,
 ) -> Result<Option<Value>, D::Error> {
-    Ok(Option::deserialize(from)?.map(|JsonValue(value)| value))
+    let value = Option::deserialize(from)?.map(|JsonValue(value)| value);
+    value.transpose().map_err(Error::custom)
 }
 
 /// Whether the sender of an unknown field probably expects it to make a value expire.
@@ -76,41 +86,43 @@ pub(crate) fn looks_like_ttl(name: &str) -> bool {
 struct BytesVisitor;
 
 impl<'de> Visitor<'de> for BytesVisitor {
-    type Value = Vec<u8>;
+    type Value = Result<Vec<u8>, WriteError>;
 
     fn expecting(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str(EXPECTED_VALUE)
     }
 
-    fn visit_str<E: Error>(self, text: &str) -> Result<Vec<u8>, E> {
-        Ok(text.into())
+    fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
+        Ok(Ok(text.into()))
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Vec<u8>, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Self::Value, A::Error> {
         let mut found = None;
+        let mut has_ttl = false;
         while let Some(name) = fields.next_key::<String>()? {
             let (encoding, remedy) = match name.as_str() {
                 "hex" => (HEXLOWER_PERMISSIVE, "use pairs of hexadecimal digits"),
                 "base64" => (BASE64, "use the standard alphabet, with padding"),
                 _ => {
-                    if fields.next_value::<Option<IgnoredAny>>()?.is_some() && looks_like_ttl(&name)
-                    {
-                        return Err(Error::custom(
-                            "the TTL is inside the value: put ttl_s next to the key",
-                        ));
-                    }
+                    let is_set = fields.next_value::<Option<IgnoredAny>>()?.is_some();
+                    has_ttl |= is_set && looks_like_ttl(&name);
                     continue;
                 }
             };
             let Some(text) = fields.next_value::<Option<String>>()? else {
                 continue;
             };
-            // Release 0.4.0 reads only hex, so it takes precedence.
+            // `hex` overrides `base64`, in either order.
             if name == "hex" || found.is_none() {
-                let invalid = |_| Error::custom(format!("the {name} value is invalid: {remedy}"));
+                let invalid =
+                    |_| WriteError::Invalid(format!("the {name} value is invalid: {remedy}"));
                 found = Some(encoding.decode(text.as_bytes()).map_err(invalid));
             }
         }
-        found.ok_or_else(|| Error::custom(EXPECTED_VALUE))?
+        if has_ttl {
+            let sentence = "the TTL is inside the value: put ttl_s next to the key";
+            return Ok(Err(WriteError::Invalid(sentence.to_owned())));
+        }
+        found.ok_or_else(|| Error::custom(format_args!("expected {EXPECTED_VALUE}")))
     }
 }

@@ -1,23 +1,19 @@
 //! Parses request bodies, and finds their unknown fields. Neither builds a JSON tree.
 //!
-//! Releases accept unknown fields, so they are reported instead of refused. The exception is a TTL:
-//! ignoring it would make a value permanent.
-//!
-//! Release 0.4.0 never looks at a field without effect, such as one that is repeated later. The
-//! typed bodies would refuse some of those, so [`check`] erases them.
-
-mod edit;
+//! Unknown fields are reported instead of refused. The exception is a TTL: ignoring it would make a
+//! value permanent.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::fmt::{self, Formatter};
+use std::marker::PhantomData;
 
-use gossip_mio::gossip_core::{MAX_BATCH_OPERATIONS, MAX_MAP_VALUE};
+use gossip_mio::gossip_core::{Command, MAX_MAP_VALUE};
 use serde::Deserialize;
-use serde::de::IgnoredAny;
+use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_path_to_error::{Path, Track};
 
-use self::edit::{Cursor, keep_last, scalar, unwrap_unit_variant};
-use crate::api::writes::{BATCH_TOO_LARGE, OperationKind, batch_too_large};
-use crate::base::entry::{EXPECTED_VALUE, VALUE_TOO_LARGE, looks_like_ttl};
+use crate::api::writes::OperationKind;
+use crate::base::entry::{WriteError, looks_like_ttl};
 use crate::http::message::Request;
 use crate::http::refusal::{Refusal, wrong};
 use crate::http::routes::{self, ROUTES};
@@ -32,46 +28,57 @@ const MAX_ERROR_CHARS: usize = 300;
 /// The length of the largest value in hexadecimal.
 const MAX_STRING_BYTES: usize = 2 * MAX_MAP_VALUE;
 
-/// The fields that a put has in addition to its key.
-const PUT_FIELDS: [&str; 4] = ["value", "policy", "lifetime_s", "ttl_s"];
+/// The fields of an operation in a batch.
+const PUT_FIELDS: &[&str] = &["operation", "key", "value", "policy", "lifetime_s", "ttl_s"];
+const DELETE_FIELDS: &[&str] = &["operation", "key"];
 
-/// The fields of a binary value, and of the targets of a query.
-const NESTED_FIELDS: [&str; 6] = ["hex", "base64", "members", "showing", "key", "value"];
+impl From<WriteError> for Refusal {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::Invalid(sentence) => Self::new(400, sentence),
+            WriteError::TooLarge(sentence) => Self::new(413, sentence),
+        }
+    }
+}
 
 /// Parses a body that is a JSON object. An empty body has no fields.
 pub(super) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Refusal> {
-    serde_json::from_slice(object(body)?).map_err(|error| refusal_for(&error))
+    deserialize(body, PhantomData)
 }
 
-fn object(body: &[u8]) -> Result<&[u8], Refusal> {
-    match body.trim_ascii_start() {
-        [] => Ok(b"{}"),
-        [b'{', ..] => Ok(body),
-        _ => Err(wrong("the body is not a JSON object")),
-    }
+/// Parses the body of a write.
+pub(super) fn command<'a, T>(body: &'a [u8]) -> Result<Command, Refusal>
+where
+    T: Deserialize<'a> + TryInto<Command, Error = WriteError>,
+{
+    Ok(parse::<T>(body)?.try_into()?)
 }
 
-fn refusal_for(error: &serde_json::Error) -> Refusal {
+fn deserialize<'a, S: DeserializeSeed<'a>>(body: &'a [u8], seed: S) -> Result<S::Value, Refusal> {
+    let mut json = serde_json::Deserializer::from_slice(match body.trim_ascii_start() {
+        [] => b"{}",
+        [b'{', ..] => body,
+        _ => return Err(wrong("the body is not a JSON object")),
+    });
+    let mut track = Track::new();
+    seed.deserialize(serde_path_to_error::Deserializer::new(
+        &mut json, &mut track,
+    ))
+    .and_then(|value| json.end().map(|()| value))
+    .map_err(|error| refusal_for(&error, &track.path()))
+}
+
+fn refusal_for(error: &serde_json::Error, path: &Path) -> Refusal {
     if !error.is_data() {
         return wrong(format!("the body is not a JSON object, {error}"));
     }
-    let text = error.to_string();
-    let problem = text
-        .rsplit_once(" at line ")
-        .map_or(&*text, |parts| parts.0);
-    if problem.ends_with(EXPECTED_VALUE) || problem.contains("untagged enum") {
-        return wrong("a value is not a string: put it in quotes, or use an object with hex");
-    }
+    let problem = match path.iter().next() {
+        Some(_) => format!("cannot read the field {path}, {error}"),
+        None => error.to_string(),
+    };
     let problem: String = problem.chars().take(MAX_ERROR_CHARS).collect();
-    if problem.starts_with(VALUE_TOO_LARGE) || problem.starts_with(BATCH_TOO_LARGE) {
-        return Refusal::new(413, problem);
-    }
-    // Unlike serde's errors, the agent's own come with a remedy.
-    if problem.starts_with("the ") {
-        return wrong(problem);
-    }
     let remedy = "gossip help routes lists the fields of each route";
-    Refusal::with_remedy(400, problem.replace(": ", ", "), remedy)
+    Refusal::with_remedy(400, problem, remedy)
 }
 
 /// Whether a string exceeds [`MAX_STRING_BYTES`], with each escape counted as one byte. serde would
@@ -110,9 +117,8 @@ fn misplaced_ttl(name: &str) -> Refusal {
     Refusal::with_remedy(400, format!("{name} would have no effect"), remedy)
 }
 
-/// Checks a request before it is applied, and returns the fields that will have no effect. It
-/// also prepares the body for [`parse`].
-pub(super) fn check(request: &mut Request) -> Result<BTreeSet<String>, Refusal> {
+/// Checks a request before it is applied, and returns the fields that will have no effect.
+pub(super) fn check(request: &Request) -> Result<BTreeSet<String>, Refusal> {
     let route = match request.path.split_first() {
         Some((version, rest)) if version == "v1" && request.method == "POST" => rest.join("/"),
         _ => return Ok(BTreeSet::new()),
@@ -120,221 +126,202 @@ pub(super) fn check(request: &mut Request) -> Result<BTreeSet<String>, Refusal> 
     let Some(known) = known_fields(&route).filter(|_| !route.starts_with("raw/")) else {
         return Ok(BTreeSet::new());
     };
-    let mut survey = Survey {
-        is_storing: routes::posted(request).is_some_and(|route| route.is_storing),
-        ..Survey::default()
-    };
+    let is_storing = routes::posted(request).is_some_and(|route| route.is_storing);
     let mut parameters = request.parameters.iter().map(|(name, _)| name);
-    if let Some(name) = parameters.find(|name| survey.is_storing && looks_like_ttl(name)) {
+    if let Some(name) = parameters.find(|name| is_storing && looks_like_ttl(name)) {
         return Err(misplaced_ttl(&format!("the parameter {name}")));
-    }
-    // Other routes report a malformed body themselves, or do not read it.
-    match parse::<IgnoredAny>(&request.body) {
-        Err(refusal) if survey.is_storing => return Err(refusal),
-        // A change of the cluster's keys refuses unknown and repeated fields.
-        Ok(_) if route != "cluster_keys" => {
-            let start = request.body.len() - request.body.trim_ascii_start().len();
-            survey.object(request.body.split_at_mut(start).1, &known)?;
-        }
-        _ => {}
     }
     if has_oversized_string(&request.body) {
         let remedy = format!("shorten each value to at most {MAX_MAP_VALUE} bytes");
         return Err(Refusal::with_remedy(413, "a string is too large", remedy));
     }
+    let mut survey = Survey::default();
+    let fields = Fields {
+        survey: &mut survey,
+        known: &known,
+    };
+    let surveyed = deserialize(&request.body, fields);
+    // Other routes report a malformed body themselves, or do not read it.
+    if is_storing {
+        surveyed?;
+        if let Some(name) = survey.misplaced_ttl {
+            return Err(misplaced_ttl(&format!("the field {name}")));
+        }
+    }
     Ok(survey.ignored)
 }
 
 /// The findings of a pass over a body. It copies no values, because they can be encryption keys.
+///
+/// `serde_ignored` cannot replace it, because an unknown TTL is accepted if it is null.
 #[derive(Default)]
 struct Survey {
-    is_storing: bool,
     ignored: BTreeSet<String>,
+    misplaced_ttl: Option<String>,
 }
 
 impl Survey {
     fn ignore(&mut self, name: &str) {
         if self.ignored.len() < MAX_REPORTED_FIELDS {
-            self.ignored.insert(name.to_owned());
+            self.ignored.insert(shortened(name));
         }
     }
+}
 
-    /// Surveys a body or an operation, given its known fields.
-    fn object(&mut self, json: &mut [u8], known: &[&'static str]) -> Result<(), Refusal> {
-        let (mut requested_ttl, mut has_ttl) = (None, false);
-        let fields = keep_last(json, known, |name, field, json| {
-            let shortened = || name.chars().take(MAX_NAME_CHARS).collect::<String>();
-            if self.is_storing && looks_like_ttl(name) && field.value(json) != b"null" {
-                requested_ttl = Some(shortened());
-            }
-            if !known.contains(&name) {
-                self.ignore(&shortened());
-                // Only these bodies can hold an oversized string. Other routes may refuse the field.
-                if self.is_storing {
-                    field.erase(json);
+fn shortened(name: &str) -> String {
+    name.chars().take(MAX_NAME_CHARS).collect()
+}
+
+/// Surveys a body or an operation.
+struct Fields<'a> {
+    survey: &'a mut Survey,
+    known: &'a [&'static str],
+}
+
+impl<'de> DeserializeSeed<'de> for Fields<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<(), D::Error> {
+        from.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Fields<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str("an object with the fields operation and key")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
+        let mut kind = None;
+        let mut present = BTreeSet::new();
+        let mut has_ttl = false;
+        let mut unknown_ttl = None;
+        while let Some(name) = fields.next_key::<String>()? {
+            match self.known.iter().copied().find(|known| *known == name) {
+                Some("operations") => fields.next_value_seed(Operations(self.survey))?,
+                Some("operation") => kind = Some(fields.next_value::<OperationKind>()?),
+                Some(known) => {
+                    let is_set = fields.next_value::<Option<IgnoredAny>>()?.is_some();
+                    has_ttl |= is_set && looks_like_ttl(known);
+                    present.insert(known);
                 }
-            }
-        });
-        let kind = fields
-            .get("operation")
-            .and_then(|it| scalar(it.value(json)));
-        let is_delete = kind == Some(OperationKind::Delete);
-        for (name, field) in fields {
-            let value = field.value(json);
-            match name {
-                _ if is_delete && PUT_FIELDS.contains(&name) => {
-                    self.ignore(name);
-                    field.erase(json);
-                }
-                "operations" if value.starts_with(b"[") => self.operations(value)?,
-                "value" | "payload" => prune(value, 0),
-                "policy" => unwrap_unit_variant(value),
-                "changes" => prune(value, 2),
-                "targets" => {
-                    prune(value, 2);
-                    unwrap_unit_variant(value);
-                }
-                // serde's own error would not name the field.
-                _ if name.ends_with("_s") && value != b"null" => {
-                    if scalar(value).is_none_or(|it| Duration::try_from_secs_f64(it).is_err()) {
-                        return Err(wrong(format!(
-                            "{name} must be a number of seconds, at least 0: send one like 30, without quotes"
-                        )));
+                None => {
+                    let is_set = fields.next_value::<Option<IgnoredAny>>()?.is_some();
+                    if is_set && looks_like_ttl(&name) {
+                        unknown_ttl = Some(shortened(&name));
                     }
-                    has_ttl |= looks_like_ttl(name);
+                    self.survey.ignore(&name);
                 }
-                _ => {}
             }
         }
-        match requested_ttl.filter(|_| !has_ttl && !is_delete) {
-            Some(name) if known.contains(&name.as_str()) => Err(wrong(format!(
-                "the field {name} is repeated as null: send it once"
-            ))),
-            Some(name) => Err(misplaced_ttl(&format!("the field {name}"))),
-            None => Ok(()),
+        if kind == Some(OperationKind::Delete) {
+            for name in present.iter().filter(|name| !DELETE_FIELDS.contains(name)) {
+                self.survey.ignore(name);
+            }
+        } else if unknown_ttl.is_some() && !has_ttl {
+            self.survey.misplaced_ttl = unknown_ttl;
         }
+        Ok(())
     }
 
-    /// Surveys the operations of a batch.
-    fn operations(&mut self, list: &mut [u8]) -> Result<(), Refusal> {
-        let known = [&["operation", "key"][..], &PUT_FIELDS].concat();
-        let mut cursor = Cursor::new();
-        for _ in 0..=MAX_BATCH_OPERATIONS {
-            match cursor.next_element(list) {
-                None => return Ok(()),
-                Some(json @ [b'{', ..]) => self.object(json, &known)?,
-                Some(json @ [b'[', ..]) => array_operation(json)?,
-                Some(_) => return Err(malformed_operation()),
+    /// Checks the length of `["delete", key]`, or of `["put", key, value, policy, ttl]`.
+    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<(), A::Error> {
+        let max_arguments = match elements.next_element()? {
+            Some(OperationKind::Put) => 4,
+            Some(OperationKind::Delete) => 1,
+            None => return Err(Error::missing_field("operation")),
+        };
+        for _ in 0..=max_arguments {
+            if elements.next_element::<IgnoredAny>()?.is_none() {
+                return Ok(());
             }
         }
-        Err(refusal_for(&batch_too_large()))
+        Err(Error::custom("the operation has too many elements"))
     }
 }
 
-fn malformed_operation() -> Refusal {
-    wrong("an operation is malformed: send an object with the fields operation and key")
-}
+/// Surveys the operations of a batch.
+struct Operations<'a>(&'a mut Survey);
 
-/// Surveys `["delete", key]`, or `["put", key, value]` with an optional policy and TTL.
-fn array_operation(json: &mut [u8]) -> Result<(), Refusal> {
-    let mut cursor = Cursor::new();
-    let max_arguments = match cursor.next_element(json).and_then(|kind| scalar(kind)) {
-        Some(OperationKind::Put) => 4,
-        Some(OperationKind::Delete) => 1,
-        None => return Err(malformed_operation()),
-    };
-    for index in 0..=max_arguments {
-        match (index, cursor.next_element(json)) {
-            (_, None) => return Ok(()),
-            (1, Some(value)) => prune(value, 0),
-            (2, Some(policy)) => unwrap_unit_variant(policy),
-            _ => {}
-        }
+impl<'de> DeserializeSeed<'de> for Operations<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<(), D::Error> {
+        from.deserialize_seq(self)
     }
-    Err(malformed_operation())
 }
 
-/// Erases the overridden [`NESTED_FIELDS`] of a value, and of `depth` levels below it.
-fn prune(json: &mut [u8], depth: u8) {
-    if json.starts_with(b"{") {
-        let fields = keep_last(json, &NESTED_FIELDS, |_, _, _| {});
-        let has_hex = fields
-            .get("hex")
-            .is_some_and(|it| it.value(json) != b"null");
-        for (name, field) in fields {
-            if name == "base64" && has_hex {
-                field.erase(json);
-            } else if depth > 0 {
-                prune(field.value(json), depth - 1);
+impl<'de> Visitor<'de> for Operations<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str("a list of operations")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
+        loop {
+            let operation = Fields {
+                survey: self.0,
+                known: PUT_FIELDS,
+            };
+            if list.next_element_seed(operation)?.is_none() {
+                return Ok(());
             }
-        }
-    } else if json.starts_with(b"[") && depth > 0 {
-        let mut cursor = Cursor::new();
-        while let Some(element) = cursor.next_element(json) {
-            prune(element, depth - 1);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use gossip_mio::gossip_core::{Command, Targets};
-    use serde::de::DeserializeOwned;
-    use serde_json::Value;
+    use gossip_mio::gossip_core::MAX_BATCH_OPERATIONS;
+    use serde_json::json;
 
     use super::*;
-    use crate::api::lifecycle::{LeaveRequest, WaitReplicated};
-    use crate::api::writes::{Batch, Query, SetMany};
+    use crate::api::writes::Batch;
 
-    fn read<T: DeserializeOwned>(route: &str, body: &str) -> Result<T, Refusal> {
-        let mut request = Request::new("POST", &format!("/v1/{route}"), body.into());
-        check(&mut request)?;
-        parse(&request.body)
-    }
-
-    /// Parses a command as release 0.4.0 does.
-    fn released(route: &str, body: &str) -> Command {
-        let mut tree: Value = body.parse().unwrap();
-        tree["command"] = route.into();
-        serde_json::from_value(tree).unwrap()
+    /// The command and the ignored fields of a batch.
+    fn batch(operations: &str) -> Result<(Command, BTreeSet<String>), Refusal> {
+        let body = format!(r#" {{"operations":[{operations}]}} "#);
+        let request = Request::new("POST", "/v1/batch", body.into());
+        let ignored = check(&request)?;
+        Ok((parse::<Batch>(&request.body)?.operations?.into(), ignored))
     }
 
     #[test]
-    fn operations_keep_their_released_meaning() {
-        let long = "x".repeat(MAX_STRING_BYTES + 1);
-        for operation in [
+    fn operations_mean_the_same_as_in_the_serde_form_of_a_command() {
+        for operations in [
             r#"["put","k","v"], ["delete","l"]"#,
-            r#"[0,"k",{"hex":1,"hex":"00"},{"merge":{}},30], [1,"l"]"#,
-            r#"{"operation":"delete","key":[],"k\u0065y":"k","value":"\",","operation":"put"}"#,
-            r#"{"operation":0,"key":"k","value":"","lifetime_s":"1","lifetime_s":2}"#,
-            r#"{"operation":"put","key":"k","value":"","policy":{"merge":null}}"#,
-            r#"{"operation":"put","key":"k","value":{"hex":"00","base64":false}}"#,
-            r#"{ "value" : 1 , "operation":"delete", "key":"k", "policy":0 , "ttl_s":"" }"#,
-            &format!(r#"{{"operation":"delete","key":"k","note":"{long}"}}"#),
+            r#"["put","k",{"hex":"00"},"merge",30]"#,
+            r#"{"k\u0065y":"k","value":"\",","operation":"put","lifetime_s":2}"#,
         ] {
-            let body = format!(r#" {{"operations":[0],"operations":[{operation}]}} "#);
-            let Batch { operations } = read("batch", &body).unwrap();
-            assert_eq!(Command::from(operations), released("batch", &body));
+            let form = format!(r#"{{"command":"batch","operations":[{operations}]}}"#);
+            let expected: Command = serde_json::from_str(&form).unwrap();
+            assert_eq!(batch(operations).unwrap(), (expected, BTreeSet::new()));
         }
     }
 
     #[test]
-    fn other_bodies_keep_their_released_meaning() {
-        let body = r#"{"changes":[["k",{"hex":"?","hex":"00"}]]}"#;
-        let changes: SetMany = read("set_many", body).unwrap();
-        assert_eq!(Command::from(changes), released("set_many", body));
-        let targets = |json: &str| {
-            let body = format!(r#"{{"topic":"t","targets":{json}}}"#);
-            read::<Query>("query", &body).unwrap().targets
-        };
-        assert_eq!(targets(r#"{"all":{}}"#), Targets::All);
+    fn a_delete_reports_the_fields_of_a_put() {
+        let delete = r#"{"value":"","operation":"delete","key":"k","ttl_s":1,"x":0}"#;
         assert_eq!(
-            targets(r#"{"showing":{"key":"a","key":"b","value":{"hex":"","hex":"76"}}}"#),
-            targets(r#"{"showing":{"key":"b","value":"v"}}"#)
+            json!(batch(delete).unwrap().1),
+            json!(["ttl_s", "value", "x"])
         );
-        let body = r#"{"forget":true,"forget":false,"wait_s":1e18}"#;
-        assert!(!read::<LeaveRequest>("leave", body).unwrap().forget);
-        assert!(read::<WaitReplicated>("wait_replicated", r#"{"peers":1,"x":1}"#).is_err());
+    }
+
+    #[test]
+    fn an_error_names_its_field() {
+        let refusal = batch(r#"["delete","k"],{"operation":"put","policy":"x"}"#).unwrap_err();
+        let error = refusal.value()["error"].to_string();
+        assert!(error.contains("operations[1].policy"), "{error}");
+    }
+
+    #[test]
+    fn a_batch_beyond_the_limit_is_too_large() {
+        let many = vec![r#"["delete","k"]"#; MAX_BATCH_OPERATIONS + 2].join(",");
+        assert_eq!(batch(&many).unwrap_err().status, 413);
     }
 
     #[test]
@@ -342,6 +329,7 @@ mod tests {
         for operation in [
             "[]",
             r#"["put","k"]"#,
+            r#"{"operation":"delete","key":"k","key":"l"}"#,
             r#"["delete","k","v"]"#,
             r#"["put","k","v","merge","30"]"#,
             r#"["put","k","v","merge",null,30]"#,
@@ -349,7 +337,7 @@ mod tests {
             r#"{"operation":"put","key":"k","value":"","ttl_s":1,"ttl_s":"1"}"#,
             r#"{"operation":"delete","key":"k","value":"","ttl":1,"operation":"put"}"#,
         ] {
-            let result = read::<Batch>("batch", &format!(r#"{{"operations":[{operation}]}}"#));
+            let result = batch(operation);
             assert_eq!(result.err().map(|it| it.status), Some(400), "{operation}");
         }
     }

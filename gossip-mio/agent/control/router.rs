@@ -171,7 +171,7 @@ fn unrouted(request: &Request) -> Refusal {
 }
 
 impl Control {
-    pub(crate) fn answer(&self, request: &mut Request) -> Answer {
+    pub(crate) fn answer(&self, request: &Request) -> Answer {
         let routed = fields::check(request).and_then(|ignored| Ok((self.route(request)?, ignored)));
         let (mut answer, names) = match routed.inspect_err(|it| self.on_refusal(it)) {
             Ok((answer, ignored)) if ignored.is_empty() => return answer,
@@ -222,7 +222,7 @@ impl Control {
     }
 
     fn route(&self, request: &Request) -> Result<Answer, Refusal> {
-        use fields::parse;
+        use fields::{command, parse};
         let path: Vec<_> = request.path.iter().map(String::as_str).collect();
         let body = request.body.as_slice();
         Ok(match (request.method.as_str(), path.as_slice()) {
@@ -263,7 +263,7 @@ impl Control {
             ("POST", ["v1", "query"]) => Answer::Events(self.query(parse(body)?)?),
             ("POST", ["v1", "seeds"]) => json(self.add_seeds(request)?),
             ("POST", ["v1", "reload"]) => self.reload()?,
-            ("POST", ["v1", "delete"]) => self.delete(parse::<writes::Delete>(body)?.key.0)?,
+            ("POST", ["v1", "delete"]) => self.delete(parse::<writes::Delete>(body)?.key.0?)?,
             ("POST", ["v1", "raw", key @ ..]) => self.put_raw(key_of(key)?, request)?,
             ("POST", ["v1", "delete_prefix"]) => self.delete_prefix(parse(body)?)?,
             ("POST", ["v1", "import"]) => Answer::Import(ImportMode::Write),
@@ -273,22 +273,19 @@ impl Control {
             ("POST", ["v1", "update_state"]) => {
                 // Member state ends with the process, so the response does not wait for the disk.
                 let writes::Batch { operations } = parse(body)?;
-                self.handle.command(Command::update_state(operations))?;
+                self.handle.command(Command::update_state(operations?))?;
                 done()
             }
-            ("POST", ["v1", "put"]) => {
-                self.apply(Command::try_from(parse::<writes::Put>(body)?).map_err(wrong)?)?
-            }
-            ("POST", ["v1", "batch"]) => self.apply(parse::<writes::Batch>(body)?.operations)?,
-            ("POST", ["v1", "resolve"]) => self.apply(parse::<writes::Resolve>(body)?)?,
-            ("POST", ["v1", "add"]) => self.apply(parse::<writes::Add>(body)?)?,
-            ("POST", ["v1", "set"]) => self.apply(parse::<writes::Set>(body)?)?,
+            ("POST", ["v1", "put"]) => self.apply(command::<writes::Put>(body)?)?,
+            ("POST", ["v1", "batch"]) => self.apply(parse::<writes::Batch>(body)?.operations?)?,
+            ("POST", ["v1", "resolve"]) => self.apply(command::<writes::Resolve>(body)?)?,
+            ("POST", ["v1", "add"]) => self.apply(command::<writes::Add>(body)?)?,
+            ("POST", ["v1", "set"]) => self.apply(command::<writes::Set>(body)?)?,
             ("POST", ["v1", "unset"]) => self.apply(parse::<writes::Unset>(body)?)?,
-            ("POST", ["v1", "set_many"]) => self.apply(parse::<writes::SetMany>(body)?)?,
+            ("POST", ["v1", "set_many"]) => self.apply(command::<writes::SetMany>(body)?)?,
             ("POST", ["v1", "broadcast"]) => {
                 // Broadcasts are not stored.
-                self.handle
-                    .command(parse::<writes::Broadcast>(body)?.into())?;
+                self.handle.command(command::<writes::Broadcast>(body)?)?;
                 done()
             }
             ("POST", ["v1", "mark_synced"]) => {
@@ -409,6 +406,7 @@ impl Control {
 
     /// Starts a query, and returns the filter for its events.
     fn query(&self, query: writes::Query) -> Result<EventFilter, Refusal> {
+        let payload = query.payload.map(|it| it.0).transpose()?;
         let number = self.queries.fetch_add(1, Ordering::Relaxed) + 1;
         let timeout = query.timeout_s.map_or(DEFAULT_QUERY_TIMEOUT, |it| it.0);
         let warning = query_timeout::warning(timeout);
@@ -418,7 +416,7 @@ impl Control {
             id: QueryId(number),
             targets: query.targets,
             name: query.topic,
-            payload: query.payload.map(|it| it.0).unwrap_or_default(),
+            payload: payload.unwrap_or_default(),
             timeout,
         })?;
         Ok(EventFilter {
@@ -473,7 +471,7 @@ mod tests {
 
     /// The status and body of the response.
     fn ask(control: &Control, method: &str, target: &str, body: &str) -> (u16, Value) {
-        match control.answer(&mut Request::new(method, target, body.into())) {
+        match control.answer(&Request::new(method, target, body.into())) {
             Answer::Json(body) => (200, serde_json::from_slice(&body).unwrap()),
             Answer::Refused(refusal) => (refusal.status, refusal.value()),
             other => panic!("no JSON: {other:?}"),
@@ -514,7 +512,7 @@ mod tests {
         assert_eq!(status, 400);
         assert_eq!(
             body["error"],
-            "invalid type, integer `1`, expected a string"
+            "cannot read the field key, invalid type: integer `1`, expected a string at line 1 column 9"
         );
         assert!(body["remedy"].as_str().unwrap().contains("help routes"));
     }
@@ -553,7 +551,7 @@ mod tests {
             ("after=18446744073709551615", 0),
         ] {
             let target = format!("/v1/events?{parameters}");
-            let answer = control.answer(&mut Request::new("GET", &target, Vec::new()));
+            let answer = control.answer(&Request::new("GET", &target, Vec::new()));
             let Answer::Events(wanted) = answer else {
                 panic!("no stream: {answer:?}");
             };

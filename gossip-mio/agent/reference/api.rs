@@ -162,7 +162,7 @@ fn samples() -> Vec<Value> {
         &config,
     ));
     let control = Control::new(handle, peers, Arc::default(), diagnosis, config).reloading(reload);
-    match control.answer(&mut Request::new("GET", "/v1/metrics", Vec::new())) {
+    match control.answer(&Request::new("GET", "/v1/metrics", Vec::new())) {
         Answer::Json(samples) => serde_json::from_slice(&samples).unwrap(),
         other => panic!("not a list of metrics: {other:?}"),
     }

@@ -220,7 +220,7 @@ impl Service {
         let turn = is_expensive(&head.request).then(|| self.control.gate.enter());
         // This is read first, so that data from before the sync is never marked as synced.
         let synced = self.control.is_synced_for(&head.request);
-        let answer = self.control.answer(&mut head.request);
+        let answer = self.control.answer(&head.request);
         drop((turn, std::mem::take(&mut head.request.body), memory));
         let response = match answer {
             Answer::Json(body) => Response::new(200, JSON_HEADERS, body),

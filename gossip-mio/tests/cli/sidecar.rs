@@ -173,7 +173,7 @@ fn redundant_fields_are_accepted() {
         ),
         (
             "/v1/batch",
-            r#"{"operations":[{"operation":"delete","key":"k","policy":"","value":""}]}"#,
+            r#"{"operations":[{"operation":"delete","key":"k","policy":"merge","value":""}]}"#,
         ),
     ] {
         assert_eq!(post(&a, route, body).0, 200, "{body}");
@@ -181,10 +181,18 @@ fn redundant_fields_are_accepted() {
 }
 
 #[test]
-fn repeated_fields_and_array_operations_are_applied() {
+fn a_repeated_field_is_refused() {
+    let a = ready("a", &[]);
+    let (status, answer) = post(&a, "/v1/put", r#"{"key":"k","value":"0","value":"1"}"#);
+    assert_eq!(status, 400);
+    assert!(answer.to_string().contains("`value`"), "{answer}");
+    assert_eq!(run(&a, "export"), "");
+}
+
+#[test]
+fn array_operations_are_applied_and_hex_overrides_base64() {
     let a = ready("a", &[]);
     for (route, body, value) in [
-        ("/v1/put", r#"{"key":"k","value":0,"value":"1"}"#, "1"),
         ("/v1/batch", r#"{"operations":[["put","k","2"]]}"#, "2"),
         (
             "/v1/import",
@@ -280,10 +288,10 @@ fn a_request_takes_at_most_three_times_its_size() {
         ("batch", r#"{"operations":[],"x":["#, "0,", "0]}", 200),
         (
             "batch",
-            r#"{"operations":["#,
-            "0,",
-            r#"0],"operations":[]}"#,
-            200,
+            r#"{"operations":[],"operations":["#,
+            put,
+            "{}]}",
+            400,
         ),
     ] {
         let a = ready("a", &[]);
