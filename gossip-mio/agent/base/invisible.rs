@@ -1,4 +1,4 @@
-//! The characters that a terminal would not show, or would obey, in a line of JSON.
+//! The characters that a terminal would not show, or would obey.
 
 /// Whether a character is invisible although JSON does not require escaping it. Joiners and
 /// variation selectors are not included, because emoji and some scripts need them.
@@ -14,6 +14,12 @@ pub(crate) fn is_invisible(c: char) -> bool {
         // The soft hyphen, zero-width spaces and the byte order mark.
         | '\u{ad}' | '\u{200b}' | '\u{2060}' | '\u{feff}'
     )
+}
+
+/// Whether a character is probably a mistake in a setting: an invisible or control character, or a
+/// space other than U+0020.
+pub(crate) fn is_easily_overlooked(c: char) -> bool {
+    is_invisible(c) || c.is_control() || (c.is_whitespace() && c != ' ')
 }
 
 /// Escapes the invisible characters of a JSON text, in JSON's form: `\u202e`.

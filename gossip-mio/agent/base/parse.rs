@@ -14,6 +14,7 @@ use gossip_mio::gossip_core::{
     AddressRange, AddressRangeError, Compression, Encryption, Key, MAX_KEY, MAX_VALUE, Value,
 };
 
+use crate::base::invisible::is_easily_overlooked;
 use crate::base::{entry, variables};
 
 /// `IP:PORT`.
@@ -68,16 +69,6 @@ pub(crate) fn duration_warnings(matches: &ArgMatches) -> Vec<String> {
     warnings
 }
 
-/// Whether a character is easily overlooked: control characters, zero-width characters, and spaces
-/// other than U+0020.
-pub(crate) fn is_invisible(c: char) -> bool {
-    let is_zero_width = matches!(
-        c,
-        '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2060}' | '\u{feff}'
-    );
-    c.is_control() || is_zero_width || (c.is_whitespace() && c != ' ')
-}
-
 /// Describes what an editor, an environment file or the lack of a shell has left in a value.
 pub(crate) fn blemish(text: &str) -> Option<&'static str> {
     const QUOTES: [char; 6] = ['"', '\'', '“', '”', '‘', '’'];
@@ -86,7 +77,7 @@ pub(crate) fn blemish(text: &str) -> Option<&'static str> {
         "it contains a carriage return: save the file that sets it with Unix line endings"
     } else if text.trim() != text {
         "it starts or ends with whitespace: remove it"
-    } else if text.contains(is_invisible) {
+    } else if text.contains(is_easily_overlooked) {
         "it contains an invisible character: retype it"
     } else if text.starts_with(QUOTES) || text.ends_with(QUOTES) {
         "the quotes are part of the value: remove them"
@@ -178,17 +169,6 @@ pub(crate) fn compression(text: &str) -> Result<Compression, String> {
         "off" => Ok(Compression::Off),
         _ => Err("expected auto, plaintext, on or off".to_owned()),
     }
-}
-
-/// Decodes hexadecimal digits, two per byte.
-pub(crate) fn hex(digits: &[u8]) -> Option<Vec<u8>> {
-    let (pairs, rest) = digits.as_chunks::<2>();
-    let byte = |pair: &[u8; 2]| {
-        let digit = |digit: u8| char::from(digit).to_digit(16);
-        let [high, low] = *pair;
-        u8::try_from(digit(high)? << 4 | digit(low)?).ok()
-    };
-    rest.is_empty().then(|| pairs.iter().map(byte).collect())?
 }
 
 /// `key=value`, within the limits of an attribute or a broadcast.

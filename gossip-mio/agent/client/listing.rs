@@ -53,7 +53,7 @@ impl<'a, const N: usize> LongTable<'a, N> {
         let mut print_row =
             |row: &[Cell]| table::row_lines(row, &columns).try_for_each(|line| print(&line));
         print_row(&self.titles.map(Cell::from))?;
-        for line in self.rows.into_reader().lines() {
+        for line in self.rows.into_reader()?.lines() {
             let row: Vec<String> = serde_json::from_str(&line?)?;
             print_row(&Vec::from_iter(row.into_iter().map(Cell::from)))?;
         }

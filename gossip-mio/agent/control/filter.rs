@@ -1,5 +1,6 @@
 //! The member filters that `GET /v1/members`, `GET /v1/discovery` and `gossip members` share.
 
+use data_encoding::HEXLOWER;
 use gossip_mio::gossip_core::{MemberSnapshot, Status, Value};
 use wildmatch::WildMatch;
 
@@ -96,10 +97,9 @@ impl MemberFilter {
 /// Whether a value matches as it is in JSON, or as it is printed in a table.
 pub(crate) fn matches_glob(glob: &str, value: &[u8]) -> bool {
     let glob = WildMatch::new(glob);
-    let hex = value.iter().map(|byte| format!("{byte:02x}"));
     let matches_json = match str::from_utf8(value) {
         Ok(text) => glob.matches(text),
-        Err(_) => glob.matches(&hex.collect::<String>()),
+        Err(_) => glob.matches(&HEXLOWER.encode(value)),
     };
     matches_json || glob.matches(&plain_bytes(value))
 }

@@ -8,6 +8,7 @@ use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
 
 use super::{Settings, catalog};
+use crate::base::invisible::is_easily_overlooked;
 use crate::base::parse::{self, nearest, quoted};
 
 /// A config file whose keys and types are valid.
@@ -125,7 +126,10 @@ fn syntax_error(text: &str, error: &toml::de::Error) -> String {
     if line.contains(['“', '”', '‘', '’']) {
         return format!("{message}; replace the typographic quotes with \"");
     }
-    if let Some(odd) = line.chars().find(|c| parse::is_invisible(*c) && *c != '\t') {
+    if let Some(odd) = line
+        .chars()
+        .find(|c| is_easily_overlooked(*c) && *c != '\t')
+    {
         let code = u32::from(odd);
         return format!("{message}; remove the invisible character U+{code:04X}");
     }

@@ -5,10 +5,10 @@ use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
 
 use clap::Args;
+use data_encoding::HEXLOWER_PERMISSIVE;
 use gossip_mio::gossip_core::Dissection;
 
 use crate::base::failure::Failure;
-use crate::base::parse;
 use crate::base::stream::{InputLine, LineReader};
 use crate::client;
 use crate::output::report::print_diagnostic;
@@ -139,7 +139,9 @@ fn read(digits: &str) -> Result<Vec<u8>, String> {
     let is_digit = |byte: &u8| !byte.is_ascii_whitespace() && *byte != b':';
     let digits: Vec<u8> = digits.bytes().filter(is_digit).collect();
     let sentence = "not hexadecimal: use two digits per byte, as `xxd -p` does";
-    parse::hex(&digits).ok_or_else(|| sentence.to_owned())
+    HEXLOWER_PERMISSIVE
+        .decode(&digits)
+        .map_err(|_| sentence.to_owned())
 }
 
 fn decode_datagram(datagram: &[u8]) -> Result<String, String> {

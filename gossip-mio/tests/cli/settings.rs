@@ -304,6 +304,7 @@ fn stray_characters_and_unexpanded_paths_are_named() {
         ("GOSSIP_CLUSTER", "prod # live", "comment is part"),
         ("GOSSIP_NAME", "a ", "whitespace"),
         ("GOSSIP_DATACENTER", "\u{feff}eu", "invisible"),
+        ("GOSSIP_DATACENTER", "e\u{ad}u", "invisible"),
         ("GOSSIP_SET", "zone=a,role=db\r", "carriage return"),
         ("GOSSIP_STATE", "~/gossip", "~ is not expanded"),
         ("GOSSIP_FANOUT", "3\r", "carriage return"),

@@ -1,5 +1,6 @@
 //! The environment variables that describe an event to its handler.
 
+use data_encoding::HEXLOWER;
 use serde_json::Value;
 
 use crate::settings::rule::field_text;
@@ -20,8 +21,7 @@ pub(super) fn of_event(event: &Value) -> Vec<(String, String)> {
             omitted.push(field.as_str());
         } else if value.contains('\0') {
             omitted.push(field.as_str());
-            let hex = value.bytes().map(|byte| format!("{byte:02x}"));
-            variables.push((format!("{name}_HEX"), hex.collect()));
+            variables.push((format!("{name}_HEX"), HEXLOWER.encode(value.as_bytes())));
         } else {
             variables.push((name, value.into_owned()));
         }
