@@ -217,7 +217,7 @@ fn base64_values_keep_their_bytes() {
         post(&a, "/v1/put", r#"{"key":"k","value":{"base64":"?"}}"#).0,
         400
     );
-    assert_fails(&a.piped(&["import", "-"], b"[\n"), 2, "{base64: .value}");
+    assert_fails(&a.piped(&["import", "-"], b"[\n"), 2, "{base64: (.value");
 }
 
 #[test]
