@@ -233,7 +233,7 @@ impl History {
         let working = &(&before & &required) & &self.running;
         let is_crash = matches!(step, Step::Crash(_));
         self.pass(if is_crash { CRASH_TIME } else { STEP_TIME }, |it| {
-            let History { pool, steps, .. } = it;
+            let Self { pool, steps, .. } = it;
             assert!(pool.is_subset(&candidates), "{pool:?} has dead: {steps:?}");
             let works = may_empty || working.is_empty() || !pool.is_disjoint(&it.running);
             assert!(works, "{before:?} became {pool:?}: {steps:?}");
