@@ -66,7 +66,7 @@ fn delete_returns_whether_the_key_was_known() {
         let (handle, _events) = start("a", Vec::new()).await;
         let key = Key::new("key").unwrap();
         assert_eq!(handle.delete(key.clone()), Ok(false));
-        handle.put(key.clone(), Value::default()).unwrap();
+        handle.map().put(&key, Value::default()).unwrap();
         assert_eq!(handle.delete(key.clone()), Ok(true));
         handle.shutdown();
         assert_eq!(handle.delete(key), Err(CommandError::Stopped));

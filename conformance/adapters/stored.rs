@@ -22,17 +22,17 @@ fn a_flush_and_a_shutdown_do_not_wait_for_the_write_interval() {
         let (handle, _events) = restore(config("a"), Store::open(&path, pace).unwrap())
             .await
             .unwrap();
-        handle.put(key.clone(), value.clone()).unwrap();
+        handle.map().put(&key, &value).unwrap();
         handle.flush(LIMIT).await.unwrap();
         // The next commit is an hour away, but the shutdown must not lose this write.
-        handle.put(key.clone(), Value::new("red").unwrap()).unwrap();
+        handle.map().put(&key, "red").unwrap();
         handle.shutdown();
         handle.join().await.unwrap();
 
         let (handle, _events) = restore(config("a"), Store::open(&path, pace).unwrap())
             .await
             .unwrap();
-        assert_eq!(handle.get(&key), Some(Value::new("red").unwrap()));
+        assert_eq!(handle.map().get(&key), Some(Value::new("red").unwrap()));
         let (without, _events) = spawn(config("a")).await.unwrap();
         assert_eq!(without.flush(LIMIT).await, Err(NotStored::NoStore));
     });
@@ -45,7 +45,7 @@ fn a_shutdown_closes_the_store_despite_a_pending_flush() {
     let key = Key::new("color").unwrap();
     block_on(async {
         let (handle, _events) = restore(config("a"), open()).await.unwrap();
-        let put = |color| handle.put(key.clone(), Value::new(color).unwrap());
+        let put = |color| handle.map().put(&key, color);
         put("blue").unwrap();
         let mut flush = std::pin::pin!(handle.flush(LIMIT));
         let flushed = poll_once(&mut flush).await;
@@ -53,7 +53,7 @@ fn a_shutdown_closes_the_store_despite_a_pending_flush() {
         handle.shutdown();
         handle.join().await.unwrap();
         let (again, _events) = restore(config("a"), open()).await.unwrap();
-        assert_eq!(again.get(&key), Some(Value::new("red").unwrap()));
+        assert_eq!(again.map().get(&key), Some(Value::new("red").unwrap()));
         if flushed.is_none() {
             flush.await.unwrap();
         }
@@ -70,9 +70,7 @@ fn a_stopped_node_reports_a_failed_commit() {
         let (handle, _events) = restore(config("a"), store).await.unwrap();
         handle.flush(LIMIT).await.unwrap();
         std::fs::remove_file(&path).unwrap();
-        handle
-            .put(Key::new("color").unwrap(), Value::new("blue").unwrap())
-            .unwrap();
+        handle.map().put("color", "blue").unwrap();
         handle.shutdown();
         handle.join().await.unwrap();
         let lost = handle.faults().store.unwrap();

@@ -76,6 +76,6 @@ pub use gossip_store::{Inspection, NotStored, OpenError, Store};
 #[cfg(feature = "store")]
 pub use handle::restore;
 pub use handle::{
-    Answers, Builder, Events, Handle, MemberWatch, Messages, PrefixWatch, Queries, RingWatch,
-    Subscription, spawn,
+    Answers, Builder, Events, Handle, MemberWatch, Messages, Queries, RingWatch, Subscription,
+    spawn,
 };

@@ -31,8 +31,8 @@ pub use items::{
     Answer, CloseError, LeaveError, MapCopy, MapUpdate, MemberFilter, Message, NameTaken, NotReady,
     NotReplicated, Query, QueryOutcome, RequestError, SendError,
 };
-pub use paging::{read_bounded_page, read_page};
-pub use reads::{NoAgreement, agreed, entries, get, holds_value, page};
+pub use paging::read_bounded_page;
+pub use reads::NoAgreement;
 pub use spawn::{Config, SpawnError};
 pub use stream_limits::StreamLimits;
 pub use stream_statistics::StreamStatistics;
@@ -46,6 +46,3 @@ pub use crate::host::{
     Blocking, Counter, MapPage, MapView, MapWatch, MemberStateWatch, MemberWithState, Next,
     PageWatch, SharedSet, StateView, StateWatch,
 };
-// The path of this module in release 0.3.0.
-#[doc(hidden)]
-pub use crate::host;

@@ -82,7 +82,6 @@ pub use messages::{MessageSource, SendWait};
 pub use owner::Owner;
 pub use park::block_on;
 pub use platform::{Network, Storage};
-pub use prefix_watch::PrefixSource;
 pub use pump::Pump;
 pub use ring_watch::RingSource;
 #[cfg(feature = "json")]

@@ -109,7 +109,6 @@ impl Handle {
     }
 }
 
-gossip_core::handle_methods!(deprecated);
 gossip_core::stream_types!(blocking);
 
 /// A node's events, as a blocking iterator that ends when the node has stopped.

@@ -86,6 +86,6 @@ pub use gossip_store::{Inspection, NotStored, OpenError, Store};
 #[cfg(feature = "store")]
 pub use handle::restore;
 pub use handle::{
-    Answers, Builder, Events, Handle, MemberWatch, Messages, NoEvent, PrefixWatch, Queries,
-    RingWatch, Subscription, spawn,
+    Answers, Builder, Events, Handle, MemberWatch, Messages, NoEvent, Queries, RingWatch,
+    Subscription, spawn,
 };

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use conformance::sim::network::{Delay, Effect, Fault, FaultId, Scope};
-use conformance::sim::{Action, Host, HostId, HostSet, Time, Word, World};
+use conformance::sim::{Action, Doubt, Host, HostId, HostSet, Time, World};
 use gossip_core::{Command, Config, Dissemination, Key, Mode, Name, Node, NodeId, Value};
 
 /// The key of the shared map that all nodes read and write.
@@ -183,7 +183,11 @@ impl Cluster {
         let mut against: BTreeMap<NodeId, [u32; 2]> = BTreeMap::new();
         for (about, word) in words {
             let [suspect, down] = against.entry(about).or_default();
-            *(if word == Word::Suspect { suspect } else { down }) += 1;
+            *(if word == Doubt::Suspect {
+                suspect
+            } else {
+                down
+            }) += 1;
         }
         let row = |host: &Host| {
             let process = match host.node() {

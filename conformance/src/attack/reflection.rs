@@ -201,10 +201,3 @@ pub fn advertised(by: Liar, nodes: usize, time: Duration) -> Tally {
         cluster.pass(left.min(MINUTE));
     }
 }
-
-/// The former name of [`advertised`].
-#[must_use]
-#[deprecated(note = "use `advertised`")]
-pub fn told(by: Liar, nodes: usize, time: Duration) -> Tally {
-    advertised(by, nodes, time)
-}

@@ -16,7 +16,8 @@ use crate::num::{count, narrow};
 use crate::report::{self, Kind};
 use crate::sim::network::{Bursts, Delay, Effect, Fault, Scope};
 use crate::sim::{
-    Answers, Claimed, Durability, ForgedMessage, HostId, HostSet, Number, Said, Time, WallClock,
+    Answers, Claimed, Durability, ForgedMessage, HostId, HostSet, MessageKind, Number, Time,
+    WallClock,
 };
 use crate::swarm::documents::revision;
 use crate::swarm::member_state::state_update;
@@ -250,7 +251,13 @@ fn read_document(bytes: &mut Bytes<'_>, hosts: usize, number: usize) -> What {
 fn read_forgery(bytes: &mut Bytes<'_>, hosts: usize) -> What {
     let kind = bytes.byte();
     let to = HostId::at(bytes.below(hosts));
-    let said = *bytes.pick(&[Said::Want, Said::Runs, Said::Push, Said::Told, Said::Syn]);
+    let said = *bytes.pick(&[
+        MessageKind::Want,
+        MessageKind::Runs,
+        MessageKind::Push,
+        MessageKind::Told,
+        MessageKind::Syn,
+    ]);
     let mut host = || {
         let number = bytes.below(hosts.saturating_add(1));
         (number < hosts).then(|| HostId::at(number))

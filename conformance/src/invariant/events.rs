@@ -126,13 +126,6 @@ impl EventChecker {
         }
     }
 
-    /// The same as [`check_event`](Self::check_event).
-    #[must_use]
-    #[deprecated(note = "use `check_event`")]
-    pub fn told(&self, by: &Emitter, event: &Event, now: Duration) -> Option<Violation> {
-        self.check_event(by, event, now)
-    }
-
     /// For how long the emitter could have known that all others have marked a dead member down.
     fn verdict_age(
         &self,

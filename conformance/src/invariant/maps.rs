@@ -267,12 +267,6 @@ impl Maps {
         }
     }
 
-    /// The same as [`check_event`](Self::check_event).
-    #[deprecated(note = "use `check_event`")]
-    pub fn told(&mut self, node: NodeId, event: &Event) -> Option<Violation> {
-        self.check_event(node, event)
-    }
-
     /// Checks a node's map against the accepted writes, its previous contents and its events, and
     /// records it. Call this after a step, once all its events have been passed in.
     pub fn observe(&mut self, view: &MapView) -> Vec<Violation> {

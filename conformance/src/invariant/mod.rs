@@ -57,14 +57,6 @@ pub use queries::{Queries, QueryViolation};
 pub use quiescence::{Fate, Truth};
 pub use view::{Attribute, Mark, MemberView, View};
 
-/// The same as [`Emitter`].
-#[deprecated(note = "use `Emitter`")]
-pub type Teller = Emitter;
-
-/// The same as [`EventChecker`].
-#[deprecated(note = "use `EventChecker`")]
-pub type Words = EventChecker;
-
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Violation {

@@ -29,13 +29,6 @@ pub struct Truth {
 }
 
 impl Truth {
-    /// The same as [`is_live`](Self::is_live).
-    #[must_use]
-    #[deprecated(note = "use `is_live`")]
-    pub fn lives(&self, id: NodeId) -> bool {
-        self.is_live(id)
-    }
-
     /// Whether this node is live.
     #[must_use]
     pub fn is_live(&self, id: NodeId) -> bool {

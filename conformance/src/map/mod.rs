@@ -140,10 +140,6 @@ pub const REPAIR: u64 = 1 << 40;
 /// The first seed whose schedules also collect tombstones early, as a node with a full map does.
 pub const EARLY_GC: u64 = 1 << 41;
 
-/// The same as [`EARLY_GC`].
-#[deprecated(note = "use `EARLY_GC`")]
-pub const ROOM: u64 = EARLY_GC;
-
 /// The first seed whose schedules also restart replicas from stores, which may have lost their
 /// latest batches.
 pub const STORE: u64 = 1 << 42;

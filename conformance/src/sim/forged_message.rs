@@ -20,7 +20,7 @@ const FORGED: u64 = 78 << 40;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ForgedMessage {
     /// The kind of message.
-    pub said: Said,
+    pub said: MessageKind,
     /// The claimed sender: the node on this host if it is running, and otherwise an unknown one.
     pub sender: Option<HostId>,
     /// Whether the source address is unused, regardless of the claimed sender.
@@ -31,7 +31,7 @@ pub struct ForgedMessage {
 
 /// The kind of a forged message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Said {
+pub enum MessageKind {
     /// A request for versions.
     Want,
     /// An unsolicited reply with a write batch, which follows the claimed version of a nonexistent
@@ -103,17 +103,17 @@ impl ForgedMessage {
         };
         let body = Body::from(sender.origin, sender.generation);
         Some(match self.said {
-            Said::Want => body.byte(message::MAP_WANT).range(writer, after),
-            Said::Runs => forged_batch(body.map_runs(), unknown(FORGED), after.max(1), &[]),
-            Said::Push => {
+            MessageKind::Want => body.byte(message::MAP_WANT).range(writer, after),
+            MessageKind::Runs => forged_batch(body.map_runs(), unknown(FORGED), after.max(1), &[]),
+            MessageKind::Push => {
                 let context = [Known {
                     frontier: upto,
                     ..unknown(FORGED)
                 }];
                 forged_batch(body.push(), unknown(FORGED + 1), after % 2, &context).map_told(writer)
             }
-            Said::Told => body.push().map_told(writer),
-            Said::Syn => {
+            MessageKind::Told => body.push().map_told(writer),
+            MessageKind::Syn => {
                 let mut syn = body.exchange(1, 7).byte(item::MAP_SUMMARY);
                 syn.0.extend_from_slice(&[200; 16]);
                 syn.fixed(0).map_told(writer)

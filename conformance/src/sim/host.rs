@@ -351,13 +351,6 @@ impl Host {
         self.starts
     }
 
-    /// The same as [`starts`](Self::starts).
-    #[must_use]
-    #[deprecated(note = "use `starts`")]
-    pub const fn lives(&self) -> u32 {
-        self.starts
-    }
-
     /// When its process was last started, if ever.
     #[must_use]
     pub const fn started(&self) -> Option<Time> {

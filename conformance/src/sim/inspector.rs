@@ -64,7 +64,7 @@ pub(crate) struct Inspector {
     pub(crate) events: EventChecker,
     checked: Vec<CheckState>,
     /// For each node, the members that it last reported as suspected or down.
-    doubts: BTreeMap<NodeId, BTreeMap<NodeId, Word>>,
+    doubts: BTreeMap<NodeId, BTreeMap<NodeId, Doubt>>,
     findings: Vec<Finding>,
     /// The hosts whose wall clocks are off by more than half of `max_clock_skew`.
     wrong_clocks: BTreeSet<HostId>,
@@ -75,7 +75,7 @@ pub(crate) struct Inspector {
 
 /// What a node last reported about a member that it doubts: suspected or down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Word {
+pub enum Doubt {
     /// The member is suspected.
     Suspect,
     /// The member is down.
@@ -235,10 +235,10 @@ impl Inspector {
         let doubts = self.doubts.entry(by).or_default();
         match event {
             Event::MemberSuspected { id, .. } => {
-                doubts.insert(*id, Word::Suspect);
+                doubts.insert(*id, Doubt::Suspect);
             }
             Event::MemberDown { id, .. } => {
-                doubts.insert(*id, Word::Down);
+                doubts.insert(*id, Doubt::Down);
             }
             Event::SuspicionCleared { id, .. }
             | Event::MemberUp { id, .. }
@@ -253,21 +253,21 @@ impl Inspector {
     }
 
     /// The members that a node last reported as suspected or down.
-    pub(crate) fn doubts(&self, by: NodeId) -> impl Iterator<Item = (NodeId, Word)> + '_ {
+    pub(crate) fn doubts(&self, by: NodeId) -> impl Iterator<Item = (NodeId, Doubt)> + '_ {
         let doubts = self.doubts.get(&by).into_iter().flatten();
         doubts.map(|(id, word)| (*id, *word))
     }
 
     /// The members that a node last reported as suspected.
     pub(crate) fn suspected_by(&self, by: NodeId) -> impl Iterator<Item = NodeId> + '_ {
-        let suspected = (self.doubts(by)).filter(|(_, word)| *word == Word::Suspect);
+        let suspected = (self.doubts(by)).filter(|(_, word)| *word == Doubt::Suspect);
         suspected.map(|(id, _)| id)
     }
 
     /// Whether a node last reported a member as down.
     pub(crate) fn has_reported_down(&self, by: NodeId, about: NodeId) -> bool {
         let doubts = self.doubts.get(&by);
-        doubts.and_then(|doubts| doubts.get(&about)) == Some(&Word::Down)
+        doubts.and_then(|doubts| doubts.get(&about)) == Some(&Doubt::Down)
     }
 
     /// Checks a node's state after its outputs have been drained.

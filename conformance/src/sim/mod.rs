@@ -52,12 +52,12 @@ mod world;
 pub use action::Action;
 pub use disk::{Disk, Durability};
 pub use drive::Sent;
-pub use forged_message::{Claimed, ForgedMessage, Number, Said};
+pub use forged_message::{Claimed, ForgedMessage, MessageKind, Number};
 #[cfg(feature = "service")]
 pub(crate) use host::REFUSAL_BYTES;
 pub use host::{Host, Refusals, Traffic, WallClock};
 pub use hosts::{HostId, HostSet};
-pub use inspector::{Finding, Scrutiny, Word};
+pub use inspector::{Doubt, Finding, Scrutiny};
 pub use meter::{Meter, Metering};
 pub use network::Network;
 pub use pending_detection::PendingDetection;
@@ -68,17 +68,3 @@ pub use time::Time;
 pub(crate) use time::nanos;
 pub use trace::{Fingerprint, TraceHash};
 pub use world::{Answers, SetupError, Step, World};
-
-/// The same as [`PendingDetection`].
-#[deprecated(note = "use `PendingDetection`")]
-pub type Untold = PendingDetection;
-
-/// The kind of a [`ForgedMessage`].
-pub type MessageKind = Said;
-
-/// The same as [`ForgedMessage`].
-#[deprecated(note = "use `ForgedMessage`")]
-pub type Lie = ForgedMessage;
-
-/// Whether a node last reported a member as suspected or as down.
-pub type Doubt = Word;

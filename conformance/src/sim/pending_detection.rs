@@ -65,12 +65,6 @@ impl PendingDetection {
         reports
     }
 
-    /// The same as [`observe`](Self::observe).
-    #[deprecated(note = "use `observe`")]
-    pub fn look(&mut self, world: &World, step: Step) -> bool {
-        self.observe(world, step)
-    }
-
     /// The nodes that have not reported the crash yet.
     #[must_use]
     pub fn by(&self) -> &[HostId] {
@@ -87,13 +81,6 @@ impl PendingDetection {
             2 => 2,
             _ => 4,
         }
-    }
-
-    /// The same as [`timeout_factor`](Self::timeout_factor).
-    #[must_use]
-    #[deprecated(note = "use `timeout_factor`")]
-    pub fn patience(&self, world: &World) -> u32 {
-        self.timeout_factor(world)
     }
 
     /// How often the member has been marked down and recovered: the highest count among the nodes

@@ -41,7 +41,7 @@ pub type Boxed<T> = Box<dyn Items<T>>;
 #[allow(
     missing_docs,
     clippy::missing_errors_doc,
-    reason = "each is the handle's method of the same name"
+    reason = "each is the method of the same name on the handle or its map"
 )]
 pub trait Calls: Send + Sync {
     fn id(&self) -> NodeId;
@@ -172,6 +172,19 @@ macro_rules! impl_calls {
     (@boxed $mode:tt $items:expr, $outcome:expr) => {
         Box::new(Erased($items, |items, timeout| $crate::impl_calls!(@next $mode items, timeout), $outcome))
     };
+    (@map_watch blocking $watch:expr) => {
+        Box::new(Erased(
+            $watch.into_iter(),
+            |items, timeout| {
+                items.next_timeout(timeout).map_err(|error| match error {
+                    ::std::sync::mpsc::RecvTimeoutError::Timeout => $crate::suite::NoEvent::Yet,
+                    ::std::sync::mpsc::RecvTimeoutError::Disconnected => $crate::suite::NoEvent::Ended,
+                })
+            },
+            |_| None,
+        ))
+    };
+    (@map_watch async $watch:expr) => { $crate::impl_calls!(@boxed async $watch, |_| None) };
 
     ($mode:tt $handle:ty) => {
         const _: () = {
@@ -198,7 +211,6 @@ macro_rules! impl_calls {
                 }
             }
 
-            #[allow(deprecated, reason = "released methods must keep working")]
             impl Calls for $handle {
                 fn id(&self) -> NodeId {
                     self.0.id()
@@ -230,7 +242,7 @@ macro_rules! impl_calls {
                     value: &str,
                     ttl: Duration,
                 ) -> Result<(), WriteError> {
-                    self.0.put_with_ttl(key, value, ttl)
+                    self.0.map().put_with_ttl(key, value, ttl)
                 }
 
                 fn apply(&self, batch: AtomicBatch) -> Result<(), CommandError> {
@@ -238,11 +250,11 @@ macro_rules! impl_calls {
                 }
 
                 fn get_many(&self, keys: &[Key]) -> Vec<Option<Value>> {
-                    self.0.get_many(keys)
+                    self.0.map().get_many(keys)
                 }
 
                 fn ttl(&self, key: &Key) -> Option<Duration> {
-                    self.0.ttl(key)
+                    self.0.map().ttl(key)
                 }
 
                 fn delete_prefix(&self, prefix: &str) -> Result<usize, CommandError> {
@@ -250,7 +262,7 @@ macro_rules! impl_calls {
                 }
 
                 fn shared_set(&self, name: &str) -> SharedSet<'_> {
-                    self.0.shared_set(name)
+                    self.0.map().shared_set(name)
                 }
 
                 fn estimate_rtt(&self, from: NodeId, to: NodeId) -> Option<Duration> {
@@ -282,7 +294,7 @@ macro_rules! impl_calls {
                 }
 
                 fn watch_prefix(&self, prefix: &str) -> Boxed<MapUpdate> {
-                    $crate::impl_calls!(@boxed $mode self.0.watch_prefix(prefix), |_| None)
+                    $crate::impl_calls!(@map_watch $mode self.0.map().watch_prefix(prefix))
                 }
 
                 fn wait_ready(&self, timeout: Duration) -> Result<(), NotReady> {

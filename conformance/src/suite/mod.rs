@@ -30,7 +30,6 @@ mod calls;
 mod cases;
 #[cfg(feature = "tls")]
 mod certificates;
-mod former_names;
 mod garbage;
 mod machine;
 #[cfg(feature = "service")]
@@ -65,10 +64,6 @@ pub use valve::Valve;
 /// The default timeout of each wait. It is generous, to allow for a heavily loaded host.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The former name of [`DEFAULT_TIMEOUT`].
-#[deprecated(note = "use `DEFAULT_TIMEOUT`")]
-pub const PATIENCE: Duration = DEFAULT_TIMEOUT;
-
 /// The timeout of a whole case, as a multiple of the timeout of one wait.
 const CASE_TIMEOUT_FACTOR: u32 = 4;
 
@@ -76,9 +71,6 @@ const CASE_TIMEOUT_FACTOR: u32 = 4;
 pub struct Case<A> {
     /// The name, which reads as a sentence.
     pub test_name: &'static str,
-    /// The name under which the case was first released.
-    #[deprecated(note = "use `test_name`")]
-    pub name: &'static str,
     /// The abilities that the case requires.
     pub needs: &'static [Ability],
     /// Returns the reason to skip the case if the adapter lacks an optional method that it calls.
@@ -113,12 +105,6 @@ pub enum Outcome {
 }
 
 impl<A: Adapter> Case<A> {
-    /// The former name of [`run`](Self::run).
-    #[deprecated(note = "use `Case::run`")]
-    pub fn ask(&self, adapter: A, patience: Duration) -> Outcome {
-        self.run(adapter, patience)
-    }
-
     /// Runs the case against an adapter. `timeout` applies to each wait.
     pub fn run(&self, adapter: A, timeout: Duration) -> Outcome {
         static MACHINE: RwLock<()> = RwLock::new(());
@@ -173,19 +159,9 @@ impl<A: Adapter> Case<A> {
 }
 
 /// Runs the case with this name against an adapter. Returns `None` if there is no such case.
-/// The former name of a renamed case is accepted too.
 pub fn run_case<A: Adapter>(name: &str, adapter: A, timeout: Duration) -> Option<Outcome> {
-    let names = |case: &Case<A>| [case.test_name, former_names::first_name(case.test_name)];
-    let case = cases()
-        .into_iter()
-        .find(|case| names(case).contains(&name))?;
+    let case = cases().into_iter().find(|case| case.test_name == name)?;
     Some(case.run(adapter, timeout))
-}
-
-/// The former name of [`run_case`].
-#[deprecated(note = "use `run_case`")]
-pub fn ask<A: Adapter>(case: &str, adapter: A, patience: Duration) -> Option<Outcome> {
-    run_case(case, adapter, patience)
 }
 
 /// Creates an adapter for one case.
@@ -254,7 +230,7 @@ fn trial<A: Adapter>(
     case: Case<A>,
     make: impl Fn() -> A + Send + 'static,
 ) -> Trial {
-    let name = former_names::listed_name(arguments, prefix, case.test_name);
+    let name = format!("{prefix}{}", case.test_name);
     let skipped = case.skip_reason(&make());
     if let (Some(reason), false) = (skipped, arguments.list) {
         println!("{name} is skipped: {reason}");

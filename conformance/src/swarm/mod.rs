@@ -61,24 +61,3 @@ pub use procedure::{
 pub use sustained::Sustained;
 pub use trial::Trial;
 pub use writes::{Target, Writes};
-
-/// The same as [`FinalCrash`].
-#[deprecated(note = "use `FinalCrash`")]
-pub type LastDeath = FinalCrash;
-
-/// Runs a plan and checks every invariant.
-#[must_use]
-#[deprecated(note = "use `Trial::from(plan).run(recording)`")]
-pub fn explore(plan: &Plan, recording: Recording) -> Exploration {
-    Trial::from(plan.clone()).run(recording)
-}
-
-/// Removes episodes as long as the plan still fails in the same way.
-///
-/// Runs at most `budget` plans. Returns the smallest one found, and its outcome.
-#[must_use]
-#[deprecated(note = "use `Trial::from(plan).shrink(failure, budget)`")]
-pub fn shrink(plan: &Plan, failure: &Failure, budget: usize) -> (Plan, Option<Exploration>) {
-    let (smallest, outcome) = Trial::from(plan.clone()).shrink(failure, budget);
-    (smallest.plan, outcome)
-}

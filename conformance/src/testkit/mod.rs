@@ -58,7 +58,6 @@
 //! ```
 
 mod cluster;
-mod deprecated;
 mod loopback;
 mod namespace;
 mod options;
@@ -75,26 +74,6 @@ pub use namespace::in_namespace;
 pub use options::Options;
 #[cfg(feature = "service")]
 pub(crate) use options::datacenter;
-
-/// The same as [`RecordedEvent`].
-#[deprecated(note = "use `RecordedEvent`")]
-pub type Told = RecordedEvent;
-/// The same as [`RecordedDatagram`].
-#[deprecated(note = "use `RecordedDatagram`")]
-pub type Heard = RecordedDatagram;
-/// The same as [`FORGER`].
-#[deprecated(note = "use `FORGER`")]
-pub const LIAR: u64 = FORGER;
-/// The same as [`FORGER_ADDRESS`].
-#[deprecated(note = "use `FORGER_ADDRESS`")]
-pub const LIAR_ADDRESS: ([u8; 4], u16) = FORGER_ADDRESS;
-
-/// The same as [`forger`].
-#[deprecated(note = "use `forger`")]
-#[must_use]
-pub fn liar() -> crate::forge::Body {
-    forger()
-}
 
 /// A millisecond.
 pub const MILLI: Duration = Duration::from_millis(1);

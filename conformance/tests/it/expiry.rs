@@ -140,10 +140,7 @@ fn a_delete_is_not_undone_when_the_clock_that_hid_the_value_is_corrected() {
     cluster.cut_off([2]);
     restart_with_clock(&mut cluster, 2, HOUR_MS);
     cluster.pass(10 * SECOND);
-    assert!(gossip_core::adapter::holds_value(
-        cluster.node(2),
-        &key("k")
-    ));
+    assert!(cluster.node(2).map().held_policy(b"k").is_some());
     cluster.delete(2, "k");
     cluster.set_clock(2, 0);
     cluster.heal();

@@ -99,7 +99,6 @@ impl Handle {
     }
 }
 
-gossip_core::handle_methods!(deprecated);
 gossip_core::stream_types!(async);
 
 /// A node's events, as a stream that ends when the node has stopped. It keeps the node running.

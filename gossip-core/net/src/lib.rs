@@ -97,7 +97,7 @@ pub use gossip_store::{Inspection, NotStored, OpenError, Store};
 pub use builder::Builder;
 pub use event_loop::EventLoop;
 pub use handle::{
-    Answers, Events, Handle, MemberWatch, Messages, PrefixWatch, Queries, RingWatch, Subscription,
+    Answers, Events, Handle, MemberWatch, Messages, Queries, RingWatch, Subscription,
 };
 pub use interfaces::parse_address;
 pub use lookup::resolve;

@@ -13,12 +13,8 @@ const MAX_SKIPPED: usize = 4096;
 /// meanwhile. After that, the page is read without releasing the lock.
 const MAX_RESTARTS: u32 = 4;
 
-/// Reads the first `limit` entries of [`Node::entries_after`], each converted by `convert`.
-///
-/// `read` calls its argument with the node locked. One call is enough unless the page spans
-/// thousands of keys that are deleted, expired or part of a delta that is being merged. A page
-/// never mixes the states before and after a delta or an atomic batch.
-pub fn read_page<T>(
+/// [`read_bounded_page`] without a limit in bytes.
+pub(crate) fn read_page<T>(
     read: impl FnMut(&mut dyn FnMut(&Node)),
     range: (&str, &str),
     limit: usize,
@@ -27,8 +23,12 @@ pub fn read_page<T>(
     read_bounded_page(read, range, (limit, usize::MAX), convert, |_| 0)
 }
 
-/// Like [`read_page`], but the page also ends with the entry that takes its total `size` to
-/// `max_bytes`.
+/// Reads the first `limit` entries of [`Node::entries_after`], each converted by `convert`. The
+/// page also ends with the entry that takes its total `size` to `max_bytes`.
+///
+/// `read` calls its argument with the node locked. One call is enough unless the page spans
+/// thousands of keys that are deleted, expired or part of a delta that is being merged. A page
+/// never mixes the states before and after a delta or an atomic batch.
 pub fn read_bounded_page<T>(
     mut read: impl FnMut(&mut dyn FnMut(&Node)),
     (prefix, after): (&str, &str),

@@ -21,7 +21,7 @@ pub enum NoAgreement {
 /// The result of a wait for agreement on an attribute: the value that all live members have, or an
 /// error if the node is leaving. `None` while they differ. [`Node::begin_wait`] makes this O(1).
 #[must_use]
-pub fn agreed(node: &Node, key: &Key) -> Option<Result<Option<Value>, CommandError>> {
+pub(crate) fn agreed(node: &Node, key: &Key) -> Option<Result<Option<Value>, CommandError>> {
     if matches!(node.standing(), Standing::Leaving | Standing::Left) {
         return Some(Err(CommandError::Left));
     }
@@ -32,29 +32,15 @@ pub fn agreed(node: &Node, key: &Key) -> Option<Result<Option<Value>, CommandErr
     })
 }
 
-/// An owned copy of the value from [`Node::get`], for use after the node is unlocked. For a
-/// counter, it is the total.
-#[must_use]
-pub fn get(node: &Node, key: &Key) -> Option<Value> {
-    Some(node.get(key)?.to_value())
-}
-
-/// Whether [`Command::Delete`](crate::Command::Delete) would delete anything. That includes a value
-/// that [`Node::get`] hides because the local clock says that it has expired.
-#[must_use]
-pub fn holds_value(node: &Node, key: &Key) -> bool {
-    node.holds_value(key)
-}
-
 /// An owned copy of [`Node::entries`]: the map entries whose keys start with `prefix`, in order.
 #[must_use]
-pub fn entries(node: &Node, prefix: &str) -> Vec<(Key, Value)> {
+pub(crate) fn entries(node: &Node, prefix: &str) -> Vec<(Key, Value)> {
     page(node, prefix, "", usize::MAX)
 }
 
 /// An owned copy of the first `limit` entries of [`Node::entries_after`].
 #[must_use]
-pub fn page(node: &Node, prefix: &str, after: &str, limit: usize) -> Vec<(Key, Value)> {
+fn page(node: &Node, prefix: &str, after: &str, limit: usize) -> Vec<(Key, Value)> {
     node.entries_after(prefix, after)
         .filter_map(|(key, reading)| Some((Key::new(key).ok()?, reading.to_value())))
         .take(limit)

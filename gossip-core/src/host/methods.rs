@@ -1,6 +1,5 @@
 //! The public methods of every adapter's `Handle`, with their documentation.
 
-mod deprecated;
 mod inspection;
 mod lifecycle;
 mod map;
@@ -11,8 +10,7 @@ mod streams;
 /// Expands to the methods of a `Handle`. Not covered by the compatibility promise.
 ///
 /// It yields one `impl Handle` per task, in the order that rustdoc shows. Invoke it with `blocking`
-/// or `async`, which selects the form of the methods that wait. After the handle's own methods,
-/// invoke it with `deprecated`.
+/// or `async`, which selects the form of the methods that wait.
 ///
 /// The handle provides these methods, of which `within` is `async` in an `async` handle:
 ///
@@ -28,7 +26,6 @@ mod streams;
 macro_rules! handle_methods {
     (blocking) => { $crate::handle_methods!(@methods blocking); };
     (async) => { $crate::handle_methods!(@methods nonblocking async await); };
-    (deprecated) => { $crate::deprecated_methods!(blocking); };
 
     // A blocking wait on the store leaves no waker behind when it times out.
     (@stored blocking $handle:ident $store:ident $batch:ident $timeout:ident) => {

@@ -33,9 +33,9 @@ const MAX_BYTES_PER_PAGE: usize = 16 << 10;
 /// The approximate memory of an entry, besides its key and value.
 const ENTRY_OVERHEAD: usize = 64;
 
-/// The source of a `PrefixWatch`.
+/// The source of a `MapWatch` or a `PageWatch`.
 #[derive(Debug)]
-pub struct PrefixSource {
+pub(super) struct PrefixSource {
     waiter: Waiter,
     prefix: String,
     /// The key after which the scan continues. `None` if there is nothing to scan.
@@ -64,7 +64,7 @@ enum Step {
 impl Host {
     /// Adds a prefix watch.
     #[must_use]
-    pub fn watch_prefix(&self, prefix: &str) -> PrefixSource {
+    pub(super) fn watch_prefix(&self, prefix: &str) -> PrefixSource {
         let waiter = Waiter::new(self, Interest::Item);
         let id = waiter.id().0;
         self.lock().node.add_watch(id, prefix);

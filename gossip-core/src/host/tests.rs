@@ -336,7 +336,7 @@ fn a_snapshot_is_read_in_steps_and_includes_the_writes_between_them() {
     put_at(&host, "k0000", "new");
     put_at(&host, "k", "new");
     host.delete(Key::new("k0001").unwrap()).unwrap();
-    let entries = host.read(|node| crate::adapter::entries(node, "k"));
+    let entries = host.read(|node| crate::adapter::reads::entries(node, "k"));
     let snapshot = crate::adapter::MapUpdate::Snapshot(entries.into_iter().collect());
     assert_eq!(watch.poll_next(None), Poll::Ready(Some(snapshot)));
     assert!(watch.poll_next(None).is_pending());

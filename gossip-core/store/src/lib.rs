@@ -245,18 +245,6 @@ impl Store {
         self.writer.poll_durable(context, number)
     }
 
-    /// As [`poll_durable`](Self::poll_durable), but stays pending forever instead of failing.
-    #[deprecated(
-        since = "0.4.0",
-        note = "use `poll_durable`, which also reports a lost batch"
-    )]
-    pub fn poll_stored(&self, context: &Context<'_>, number: u64) -> Poll<()> {
-        match self.poll_durable(context, number) {
-            Poll::Ready(Ok(())) => Poll::Ready(()),
-            Poll::Ready(Err(_)) | Poll::Pending => Poll::Pending,
-        }
-    }
-
     /// The error of the latest commit, if it failed. The batches stay in memory, and the commit is
     /// retried every second.
     #[must_use]

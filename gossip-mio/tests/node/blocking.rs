@@ -183,11 +183,11 @@ fn writes_during_a_crash_and_restart_reach_every_node() {
             nodes.push(start("n4", &seeds[..4]));
         }
         let (node, _) = &nodes[number % nodes.len()];
-        node.put(key(number), value(number)).unwrap();
+        node.map().put(key(number), value(number)).unwrap();
     }
     for (node, _) in &nodes {
         poll_until("every write is readable", || {
-            (0..WRITES).all(|number| node.get(&key(number)) == Some(value(number)))
+            (0..WRITES).all(|number| node.map().get(key(number)) == Some(value(number)))
         });
     }
 }
@@ -233,10 +233,10 @@ fn a_large_value_spreads_to_all_nodes() {
     let key = Key::new("large").unwrap();
     let bytes: Vec<u8> = (0..=250).cycle().take(1 << 20).collect();
     let value = Value::new(bytes).unwrap();
-    writer.put(key.clone(), value.clone()).unwrap();
+    writer.map().put(&key, &value).unwrap();
     for (reader, _) in &readers {
-        poll_until("all read the value", || reader.get(&key).is_some());
-        assert!(reader.get(&key) == Some(value.clone()));
+        poll_until("all read the value", || reader.map().get(&key).is_some());
+        assert!(reader.map().get(&key) == Some(value.clone()));
     }
 }
 

@@ -45,7 +45,7 @@ async fn first_calls() -> Outcome {
     // 4: `node.join(address).await?`. `join` waits for the node to stop.
     node.set_seeds(&[peer.local_addr().to_string()])?;
     assert_ne!(node.local_addr().port(), 0); // 5
-    node.set_attribute("role", "web")?; // 6
+    node.set("role", "web")?; // 6
 
     // 16: `node.watch_members().await?.borrow().iter()`. A watch is a stream of lists.
     let both = node.watch_members().find(|all| all.len() == 2).await;
@@ -62,7 +62,7 @@ async fn first_calls() -> Outcome {
     assert_eq!(node.map().get("config/limit"), None);
     node.map().put("config/limit", "10")?;
 
-    // 10: `node.get("config/limit").await?`. `get` takes a `&Key`.
+    // 10: `node.get("config/limit").await?`. `get` is on the map.
     assert_eq!(node.map().get("config/limit").ok_or("missing")?, "10");
 
     // 15: `node.watch_prefix("config/").await?.changed().await?`

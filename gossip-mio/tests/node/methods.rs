@@ -134,26 +134,20 @@ fn reads_and_events_give_the_total_of_a_counter() {
             .1
             .map(|value| value?.as_counter())
     };
-    a.add(hits.clone(), 5).unwrap();
+    a.map().counter(&hits).increment(5).unwrap();
     assert_eq!(next_totals(), [None, Some(5)]);
-    b.add(hits.clone(), 5).unwrap();
+    b.map().counter(&hits).increment(5).unwrap();
     assert_eq!(next_totals(), [Some(5), Some(10)]);
 
-    let total = b.get(&hits).unwrap();
+    let total = b.map().get(&hits).unwrap();
     assert_eq!((total.as_str(), total.as_counter()), (Some("10"), Some(10)));
     let entries = [(hits.clone(), total.clone())];
     assert_eq!(b.map().entries(""), entries);
     assert_eq!(b.map().page("", "", 1), entries);
-    #[expect(deprecated, reason = "released methods must keep working")]
-    {
-        assert_eq!(b.entries(""), entries);
-        assert_eq!(b.page("", "", 1), entries);
-        assert_eq!(b.counter("hits").get(), 10);
-    }
 
     let copy = Key::new("copy").unwrap();
-    b.put(copy.clone(), total).unwrap();
-    assert_eq!(b.get(&copy).unwrap().as_counter(), None);
+    b.map().put(&copy, total).unwrap();
+    assert_eq!(b.map().get(&copy).unwrap().as_counter(), None);
 }
 
 #[test]
@@ -231,13 +225,13 @@ fn writes_are_at_a_peer_after_a_replication_wait_and_after_a_leave() {
     let large = vec![b'v'; 200_000];
     a.map().put("first", large.clone()).unwrap();
     assert_eq!(a.wait_replicated(1, LIMIT), Ok(1));
-    assert!(b.get(&Key::new("first").unwrap()).is_some());
+    assert!(b.map().get("first").is_some());
     let too_many = a.wait_replicated(2, Duration::from_millis(50));
     assert!(matches!(too_many, Err(NotReplicated::Yet { peers: 2, .. })));
 
     a.map().put("second", large).unwrap();
     assert_eq!(a.leave_and_wait(), Ok(HandOver::Complete));
-    assert!(b.get(&Key::new("second").unwrap()).is_some());
+    assert!(b.map().get("second").is_some());
     let stopped = Err(NotReplicated::Refused(CommandError::Stopped));
     assert_eq!(a.wait_replicated(1, LIMIT), stopped);
     b.shutdown();

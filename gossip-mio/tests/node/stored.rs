@@ -40,7 +40,7 @@ fn a_restarted_node_has_the_flushed_writes() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.redb");
     let handle = start("a", &path).unwrap();
-    handle.put(key("color"), value("blue")).unwrap();
+    handle.map().put(key("color"), value("blue")).unwrap();
     let role = Command::Set {
         key: key("role"),
         value: value("db"),
@@ -50,7 +50,7 @@ fn a_restarted_node_has_the_flushed_writes() {
     // A copy of the file, as a crash of the machine leaves it.
     let copy = folder.path().join("copy.redb");
     std::fs::copy(&path, &copy).unwrap();
-    handle.put(key("late"), value("word")).unwrap();
+    handle.map().put(key("late"), value("word")).unwrap();
     handle.shutdown();
     handle.join().unwrap();
     assert_eq!(
@@ -61,8 +61,8 @@ fn a_restarted_node_has_the_flushed_writes() {
 
     for (path, late) in [(&copy, None), (&path, Some(value("word")))] {
         let handle = start("a", path).unwrap();
-        assert_eq!(handle.get(&key("color")), Some(value("blue")));
-        assert_eq!(handle.get(&key("late")), late);
+        assert_eq!(handle.map().get(key("color")), Some(value("blue")));
+        assert_eq!(handle.map().get(key("late")), late);
         let has_role = |node: &gossip_core::Node| {
             let own = node.member(node.id()).unwrap();
             own.attribute(&key("role")) == Some(b"db")
@@ -92,8 +92,8 @@ fn a_node_on_a_bound_socket_is_restored_from_its_store() {
         let builder = Builder::new(config("a")).socket(socket).store(store);
         let (handle, _) = builder.spawn().unwrap();
         assert_eq!(handle.local_addr(), address);
-        assert_eq!(handle.get(&key("color")), expected);
-        handle.put(key("color"), value("blue")).unwrap();
+        assert_eq!(handle.map().get(key("color")), expected);
+        handle.map().put(key("color"), value("blue")).unwrap();
         handle.shutdown();
         handle.join().unwrap();
     }

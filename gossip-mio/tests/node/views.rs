@@ -17,16 +17,12 @@ fn lone_node() -> Result<Handle, Box<dyn Error>> {
 #[test]
 fn string_keys_and_typed_keys_name_the_same_entries() -> Outcome {
     let node = lone_node()?;
-    // These arguments are inferred or coerced, which generic parameters would prevent.
-    node.put("color".parse()?, "blue".try_into()?)?;
-    assert_eq!(node.get(&"color".parse()?), node.map().get("color"));
-    node.add("hits".parse()?, 5)?;
+    node.map().put(Key::new("color")?, "blue")?;
+    assert_eq!(node.map().get("color").ok_or("missing")?, "blue");
+    let hits = Key::new("hits")?;
+    node.map().counter(&hits).increment(5)?;
     node.map().counter("hits").increment(-2)?;
-    let boxed = Box::new(Key::new("hits")?);
-    assert_eq!(
-        (node.count(&boxed), node.map().counter("hits").get()),
-        (3, 3)
-    );
+    assert_eq!(node.map().counter(&hits).get(), 3);
     let total = node.map().get("hits").and_then(|it| it.as_counter());
     assert_eq!(total, Some(3));
 

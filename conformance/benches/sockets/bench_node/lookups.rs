@@ -5,7 +5,7 @@ use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use gossip_mio::Handle;
-use gossip_mio::gossip_core::{Key, Value};
+use gossip_mio::gossip_core::Key;
 
 use crate::Outcome;
 use crate::workload::scramble;
@@ -28,7 +28,7 @@ pub(crate) fn compare(handle: &Handle, count: u64, duration: Duration) -> Outcom
     let (mut table, mut keys) = (HashMap::new(), Vec::new());
     for (number, prefix) in (0..count).zip(PREFIXES.iter().cycle()) {
         let key = format!("{prefix}{:08x}/state", scramble(number));
-        handle.put(Key::new(&key)?, Value::new(VALUE.to_vec())?)?;
+        handle.map().put(&key, VALUE.to_vec())?;
         table.insert(key.clone(), VALUE.to_vec());
         keys.push(key);
     }

@@ -11,7 +11,7 @@
 //! A node's options are `seed=ADDRESS`, `encrypt` and `store=FILE`.
 //!
 //! The benchmark also compiles this program against the baseline release, with `--cfg baseline`.
-//! It therefore uses only the standard library and the API of 0.2.0.
+//! It therefore uses only the standard library and the API that both have.
 
 #![allow(unexpected_cfgs, reason = "the benchmark sets `baseline`")]
 

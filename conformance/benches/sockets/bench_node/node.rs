@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use gossip_mio::gossip_core::{Event, Key, SecretKey, Value};
+use gossip_mio::gossip_core::{Command, Event, Key, SecretKey, Value};
 use gossip_mio::{Config, Events, Handle, Store, restore, spawn};
 
 use crate::workload::{self, Sink};
@@ -120,7 +120,8 @@ fn with_transport(config: Config, transport: &str) -> Outcome<Config> {
 
 impl Sink for Handle {
     fn put(&mut self, key: &str, value: &[u8]) -> Outcome<bool> {
-        Ok(Self::put(self, Key::new(key)?, Value::new(value.to_vec())?).is_ok())
+        let put = Command::put(Key::new(key)?, Value::new(value.to_vec())?);
+        Ok(self.command(put).is_ok())
     }
 
     fn flush(&mut self) -> Outcome<()> {
@@ -130,15 +131,10 @@ impl Sink for Handle {
 
 fn checksum(handle: &Handle) -> u64 {
     let mut hasher = DefaultHasher::new();
-    for (key, value) in entries(handle) {
+    for (key, value) in handle.map().entries("") {
         (key.as_str(), value.as_bytes()).hash(&mut hasher);
     }
     hasher.finish()
-}
-
-#[allow(deprecated, reason = "0.2.0 has no `Handle::map`")]
-fn entries(handle: &Handle) -> Vec<(Key, Value)> {
-    handle.entries("")
 }
 
 fn lock(observed: &Mutex<Observed>) -> MutexGuard<'_, Observed> {
@@ -180,7 +176,12 @@ fn latencies(observed: &Observed, numbers: impl Iterator<Item = usize>) -> Strin
 }
 
 fn read(handle: &Handle, threads: u64, duration: Duration) -> Outcome<usize> {
-    let keys: Vec<Key> = entries(handle).into_iter().map(|(key, _)| key).collect();
+    let keys: Vec<Key> = handle
+        .map()
+        .entries("")
+        .into_iter()
+        .map(|(key, _)| key)
+        .collect();
     let end = Instant::now() + duration;
     let reader = |first: u64| {
         // A prime stride visits the keys out of order, and each thread starts elsewhere.
@@ -189,7 +190,7 @@ fn read(handle: &Handle, threads: u64, duration: Duration) -> Outcome<usize> {
         while Instant::now() < end {
             for _ in 0..1000 {
                 at = (at + 7919).checked_rem(keys.len())?;
-                black_box(handle.get(keys.get(at)?)?);
+                black_box(handle.map().get(keys.get(at)?)?);
                 reads += 1;
             }
         }

@@ -46,9 +46,8 @@ struct Cli {
     /// Only check that each fault still applies and that its test exists.
     #[arg(long)]
     lines: bool,
-    /// Update the file of each fault whose lines have moved to exactly one other file. `--mend` is a
-    /// deprecated alias.
-    #[arg(long, alias = "mend", requires = "lines")]
+    /// Update the file of each fault whose lines have moved to exactly one other file.
+    #[arg(long, requires = "lines")]
     fix: bool,
     /// The number of parallel workers. Each compiles its own copy of the workspace.
     #[arg(long, value_name = "N", default_value_t = workers::default_count())]

@@ -182,18 +182,6 @@ impl Network {
         self.faults.clear();
     }
 
-    /// The same as [`remove_fault`](Self::remove_fault).
-    #[deprecated(note = "use `remove_fault`")]
-    pub fn mend(&mut self, id: FaultId) {
-        self.remove_fault(id);
-    }
-
-    /// The same as [`heal`](Self::heal).
-    #[deprecated(note = "use `heal`")]
-    pub fn mend_all(&mut self) {
-        self.heal();
-    }
-
     /// Whether two hosts have no route, or their link is cut in at least one direction.
     #[must_use]
     pub fn separates(&self, one: HostId, other: HostId) -> bool {

@@ -19,7 +19,7 @@ use super::disk::Disk;
 use super::drive::{Outputs, Sent};
 use super::host::{Host, Traffic};
 use super::hosts::HostId;
-use super::inspector::{Finding, Inspector, Scrutiny, Word};
+use super::inspector::{Doubt, Finding, Inspector, Scrutiny};
 use super::meter::{Marker, Meter};
 use super::network::{Bandwidth, Delay, Network, Shape, Topology};
 use super::parcels::Parcels;
@@ -257,14 +257,8 @@ impl World {
     }
 
     /// The members that a node suspects or has marked down, according to its events.
-    pub fn doubted_by(&self, by: NodeId) -> impl Iterator<Item = (NodeId, Word)> + '_ {
+    pub fn doubted_by(&self, by: NodeId) -> impl Iterator<Item = (NodeId, Doubt)> + '_ {
         self.inspector.doubts(by)
-    }
-
-    /// The same as [`doubted_by`](Self::doubted_by).
-    #[deprecated(note = "use `doubted_by`")]
-    pub fn spoken_against(&self, by: NodeId) -> impl Iterator<Item = (NodeId, Word)> + '_ {
-        self.doubted_by(by)
     }
 
     /// Whether a node last reported a member as down.

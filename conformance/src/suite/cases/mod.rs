@@ -19,7 +19,6 @@ mod trouble;
 mod wakers;
 mod watches;
 
-use super::former_names::first_name;
 use super::stage::{Check, Stage};
 use super::{Ability, Adapter, Case, Concurrency};
 
@@ -182,11 +181,9 @@ pub fn cases<A: Adapter>() -> Vec<Case<A>> {
     ]
 }
 
-#[allow(deprecated, reason = "the deprecated field keeps its released value")]
 fn case<A>(name: &'static str, run: fn(&Stage<A>) -> Check) -> Case<A> {
     Case {
         test_name: name,
-        name: first_name(name),
         needs: &[],
         unsupported: |_| None,
         concurrency: Concurrency::Shared,

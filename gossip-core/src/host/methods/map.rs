@@ -88,40 +88,6 @@ macro_rules! map_methods {
     ///
     /// For code that already holds a [`Key`](gossip_core::Key).
     impl Handle {
-        /// The value of a key in the shared map. See [`Node::get`](gossip_core::Node::get).
-        /// Prefer [`map().get`](crate::MapView::get), which takes the key as a string.
-        ///
-        /// For a counter, this and the other reads give the total in decimal. See
-        /// [`Value::as_counter`](gossip_core::Value::as_counter).
-        #[must_use]
-        pub fn get(&self, key: &$crate::Key) -> Option<$crate::Value> {
-            self.host().read_map(|node| $crate::adapter::get(node, key))
-        }
-
-        /// The values of several map keys at one instant, in the order of `keys`.
-        /// Prefer [`map().get_many`](crate::MapView::get_many), which takes strings.
-        #[must_use]
-        #[doc(alias = "mget")]
-        pub fn get_many(&self, keys: &[$crate::Key]) -> Vec<Option<$crate::Value>> {
-            self.host()
-                .read_map(|node| keys.iter().map(|key| $crate::adapter::get(node, key)).collect())
-        }
-
-        /// Writes a key of the shared map, with last-write-wins and no TTL. For other options, use
-        /// [`Command::Put`](gossip_core::Command::Put).
-        ///
-        /// Prefer [`map().put`](crate::MapView::put), which takes strings.
-        ///
-        /// # Errors
-        /// As [`Handle::command`].
-        pub fn put(
-            &self,
-            key: $crate::Key,
-            value: $crate::Value,
-        ) -> Result<(), $crate::CommandError> {
-            self.command($crate::Command::put(key, value))
-        }
-
         /// Deletes a key of the shared map, and returns whether this node held a value for it. See
         /// [`Command::Delete`](gossip_core::Command::Delete).
         /// Prefer [`map().delete`](crate::MapView::delete), which takes the key as a string.
@@ -140,22 +106,6 @@ macro_rules! map_methods {
         #[must_use]
         pub fn is_deleted(&self, key: &$crate::Key) -> bool {
             self.host().read_map(|node| node.is_deleted(key))
-        }
-
-        /// Adds to a counter in the shared map. See [`Command::Add`](gossip_core::Command::Add).
-        /// Prefer [`map().counter`](crate::MapView::counter), which takes the key as a string.
-        ///
-        /// # Errors
-        /// As [`Handle::command`].
-        pub fn add(&self, key: $crate::Key, by: i64) -> Result<(), $crate::CommandError> {
-            self.command($crate::Command::Add { key, by })
-        }
-
-        /// The value of a counter in the shared map. See [`Node::count`](gossip_core::Node::count).
-        /// Prefer [`map().counter`](crate::MapView::counter), which takes the key as a string.
-        #[must_use]
-        pub fn count(&self, key: &$crate::Key) -> i64 {
-            self.host().read_map(|node| node.count(key))
         }
     }
     };

@@ -64,18 +64,6 @@ macro_rules! membership_methods {
             Ok(self.command($crate::Command::Unset { key })?)
         }
 
-        /// The same as [`Handle::set`], which is preferred.
-        ///
-        /// # Errors
-        /// As [`Handle::set`].
-        pub fn set_attribute(
-            &self,
-            key: impl AsRef<str>,
-            value: impl Into<Vec<u8>>,
-        ) -> Result<(), $crate::adapter::WriteError> {
-            self.set(key, value)
-        }
-
         /// Waits until all live members have the same value for an attribute, and returns it, or
         /// `None` if none of them has the attribute.
         ///

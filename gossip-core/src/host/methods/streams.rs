@@ -26,14 +26,6 @@ macro_rules! stream_types {
             RingWatch(RingSource) -> $crate::placement::Ring
         }
         $crate::stream_types! { @type $mode
-            /// A snapshot of part of the shared map, then its changes. See
-            /// [`Handle::watch_prefix`].
-            ///
-            /// `next` yields the snapshot first, and then waits for each change.
-            #[doc(alias = "changed")]
-            PrefixWatch(PrefixSource) -> $crate::adapter::MapUpdate
-        }
-        $crate::stream_types! { @type $mode
             /// The incoming queries of one topic. See [`Handle::queries`].
             Queries(QuerySource) -> $crate::adapter::Query
         }

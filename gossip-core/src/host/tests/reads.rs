@@ -6,7 +6,8 @@ use std::sync::mpsc::channel;
 use std::thread;
 
 use super::*;
-use crate::adapter::{MapView, entries};
+use crate::adapter::MapView;
+use crate::adapter::reads::entries;
 use crate::{AtomicBatch, Policy};
 
 /// Turns a deadlock into a failure. A passing test never waits for it.

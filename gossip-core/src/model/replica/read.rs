@@ -103,7 +103,8 @@ impl Map {
 
     /// The conflict policy of a key's newest stored value, even if it has lost to a concurrent
     /// write or expired.
-    pub(crate) fn held_policy(&self, key: &[u8]) -> Option<Policy> {
+    #[must_use]
+    pub fn held_policy(&self, key: &[u8]) -> Option<Policy> {
         let writes = self.writes_of(self.first_of(key)?);
         let values = writes.filter(|(_, write)| write.value.is_some());
         let (_, latest) = values.max_by_key(|(origin, write)| (write.stamp, *origin))?;

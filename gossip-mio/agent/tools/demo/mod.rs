@@ -237,8 +237,12 @@ impl Demo {
     fn survive(&mut self, limit: Duration) -> Result<Option<Duration>, Failure> {
         let (kept, deleted) = (key("color")?, key("typo")?);
         if let Some(first) = self.peers.first() {
-            first.handle.put(kept.clone(), value("blue")?)?;
-            first.handle.put(deleted.clone(), value("blue")?)?;
+            first
+                .handle
+                .command(Command::put(kept.clone(), value("blue")?))?;
+            first
+                .handle
+                .command(Command::put(deleted.clone(), value("blue")?))?;
             first.handle.delete(deleted.clone())?;
             let message = "node-1 writes color = blue to the shared map and deletes typo";
             self.story.print_message(Tone::Strong, message)?;
@@ -265,8 +269,8 @@ impl Demo {
         }
         self.wait(begun, limit, StepMonitor::Nothing, |peer| {
             peer.knows(count)
-                && peer.handle.get(&kept).is_some()
-                && peer.handle.get(&deleted).is_none()
+                && peer.handle.map().get(&kept).is_some()
+                && peer.handle.map().get(&deleted).is_none()
         })
     }
 

@@ -99,7 +99,8 @@ impl Demo {
     ) -> Result<(), Failure> {
         let mut side = self.peers.iter().filter(|peer| is_writer(&peer.id));
         for peer in side.clone() {
-            peer.handle.put(key(CONTESTED_KEY)?, value(text)?)?;
+            peer.handle
+                .command(Command::put(key(CONTESTED_KEY)?, value(text)?))?;
         }
         if let Some(first) = side.next() {
             first.handle.command(Command::Put {

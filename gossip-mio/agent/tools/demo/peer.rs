@@ -32,7 +32,10 @@ impl Peer {
 
     /// The value that a read of a map key returns.
     pub(super) fn value(&self, key: &Key) -> Option<String> {
-        self.handle.get(key).map(|it| plain_bytes(it.as_bytes()))
+        self.handle
+            .map()
+            .get(key)
+            .map(|it| plain_bytes(it.as_bytes()))
     }
 
     /// The concurrent values of a map key, the latest first.

@@ -55,7 +55,7 @@ impl Member {
 
     fn put(&self, key: &str, value: &[u8]) {
         let (key, value) = (Key::new(key).unwrap(), Value::new(value).unwrap());
-        self.handle.put(key, value).unwrap();
+        self.handle.map().put(key, value).unwrap();
     }
 
     /// Waits until each has received a write of the other and sees it up.
