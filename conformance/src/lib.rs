@@ -7,28 +7,45 @@
 //!   time, with network, clock and host faults.
 //! - [`invariant`]: the protocol's invariants, as checks over plain data.
 //! - [`suite`]: the test suite that every adapter must pass, over real sockets.
-//! - [`scenario`]: experiments on a simulated cluster that report measurements.
-//! - [`swarm`]: random clusters, faults and commands, checked against every invariant.
-//! - [`volume`]: millions of operations on three nodes, with every result checked.
-//! - [`map`]: random schedules over shared map replicas, optionally with one rule disabled.
-//! - [`attack`]: the effects of replayed and spoofed datagrams.
-//! - [`fuzz`]: the logic of the fuzz targets.
+//! - [`forge`]: builds datagrams, valid or not.
+//!
+//! The `tools` feature adds the tests of the protocol itself, which the programs `simulate`, `map`
+//! and `attack` run. Their modules are hidden, and may change in any release.
 
+#[cfg(feature = "tools")]
+#[doc(hidden)]
 pub mod attack;
+#[cfg(any(feature = "service", feature = "tools"))]
+mod bytes;
+#[cfg(any(feature = "service", feature = "tools"))]
+#[doc(hidden)]
+pub mod corpus;
 pub mod forge;
+#[cfg(feature = "tools")]
+#[doc(hidden)]
 pub mod fuzz;
 pub mod invariant;
+#[cfg(feature = "tools")]
+#[doc(hidden)]
 pub mod map;
 mod num;
 #[doc(hidden)]
 pub mod pipe;
+#[cfg(any(feature = "service", feature = "tools"))]
 mod report;
+#[cfg(feature = "tools")]
+#[doc(hidden)]
 pub mod scenario;
 #[cfg(feature = "service")]
 pub mod service;
 pub mod sim;
+#[doc(hidden)]
 pub mod stats;
 pub mod suite;
+#[cfg(feature = "tools")]
+#[doc(hidden)]
 pub mod swarm;
 pub mod testkit;
+#[cfg(feature = "tools")]
+#[doc(hidden)]
 pub mod volume;

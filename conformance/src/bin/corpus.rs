@@ -13,7 +13,7 @@ use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 
-use conformance::fuzz::corpus;
+use conformance::corpus;
 
 const USAGE: &str = "usage: corpus unpack|pack [TARGET]...";
 

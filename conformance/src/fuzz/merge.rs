@@ -5,8 +5,8 @@ use core::time::Duration;
 
 use gossip_core::{Command, Config, Identity, Instant, Key, Node, Value};
 
-use super::bytes::Bytes;
 use super::{FEW_SAMPLES, WALL, address, record_step, time};
+use crate::bytes::Bytes;
 use crate::map::{play_script, play_state_script};
 use crate::report;
 

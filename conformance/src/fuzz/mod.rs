@@ -3,8 +3,6 @@
 
 // `node_target.rs` is not a module. It is a complete target, for users to copy.
 
-pub(crate) mod bytes;
-pub mod corpus;
 mod merge;
 mod phi;
 mod script;

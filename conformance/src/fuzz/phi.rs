@@ -4,8 +4,8 @@ use core::time::Duration;
 
 use gossip_core::{Config, Identity, Instant, Node, PhiModel};
 
-use super::bytes::Bytes;
 use super::{FEW_SAMPLES, WALL, address};
+use crate::bytes::Bytes;
 use crate::forge::{self, message};
 
 /// The maximum number of heartbeats per input.

@@ -11,7 +11,7 @@ use core::time::Duration;
 use gossip_core::{Command, Config, Dissemination, Key, Mode, Policy, QueryId, Targets, Value};
 
 use super::FEW_SAMPLES;
-use super::bytes::Bytes;
+use crate::bytes::Bytes;
 use crate::num::{count, narrow};
 use crate::report::{self, Kind};
 use crate::sim::network::{Bursts, Delay, Effect, Fault, Scope};
@@ -355,7 +355,7 @@ fn value(of: u8, number: usize) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fuzz::corpus;
+    use crate::corpus;
     use std::collections::BTreeSet;
     use std::fs;
 

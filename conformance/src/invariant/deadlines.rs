@@ -60,6 +60,7 @@ impl Timings {
         self.raise(deadline, taken.div_duration_f64(allowed));
     }
 
+    #[cfg(feature = "tools")]
     pub(crate) fn merge(&mut self, other: &Self) {
         for (deadline, ratio) in other.ratios() {
             self.raise(deadline, ratio);

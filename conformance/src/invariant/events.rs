@@ -33,10 +33,12 @@ pub struct EventChecker {
 
 impl EventChecker {
     /// Tolerates a verdict that spreads slowly, up to [`Deadline::MAX_RATIO`].
+    #[cfg(any(test, feature = "tools"))]
     pub(crate) const fn relax_deadline(&mut self) {
         self.is_relaxed = true;
     }
 
+    #[cfg(any(test, feature = "tools"))]
     pub(crate) const fn timings(&self) -> &Timings {
         &self.timings
     }

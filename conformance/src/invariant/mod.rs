@@ -9,8 +9,8 @@
 //! - [`Maps`]: no map value is lost, resurrected or misreported.
 //! - `Documents`: no node reads a torn value or part of a batch.
 //! - `MemberStates`: member state is read whole and in order, and ends with its owner.
-//! - `Ledger`: a synced node has the map, and a successful leave loses no write ([`MissingWrite`]).
-//! - `Progress`: a connected node catches up in a time that suits its links ([`SlowCatchUp`]).
+//! - `Ledger`: a synced node has the map, and a successful leave loses no write (feature `tools`).
+//! - `Progress`: a connected node catches up in a time that suits its links (feature `tools`).
 //! - [`Queries`]: each member answers once or is missing, and each query ends once and in time.
 //! - [`Messages`]: each direct message is delivered at most once, and has one truthful outcome.
 //! - [`EventChecker`]: the events that nodes emit are true.
@@ -25,10 +25,12 @@ mod events;
 #[cfg(test)]
 mod forge;
 mod history;
+#[cfg(feature = "tools")]
 mod ledger;
 mod maps;
 mod member_states;
 mod messages;
+#[cfg(feature = "tools")]
 mod progress;
 mod queries;
 mod quiescence;
@@ -42,16 +44,22 @@ use gossip_core::{Generation, Instant, NodeId, Standing, Status};
 
 pub use broadcasts::Broadcasts;
 pub use deadlines::{Deadline, MissedPercentile, SweepTimings, Timings};
-pub(crate) use documents::{DOCUMENT_PREFIX, Documents};
+#[cfg(feature = "tools")]
+pub(crate) use documents::DOCUMENT_PREFIX;
+pub(crate) use documents::Documents;
 pub use events::{Emitter, EventChecker};
 pub use history::History;
+#[cfg(feature = "tools")]
 pub use ledger::MissingWrite;
+#[cfg(feature = "tools")]
 pub(crate) use ledger::{Change, Departure, Ledger, Reads};
 pub(crate) use maps::Clocks;
 pub use maps::{Held as HeldWrite, MapView, MapViolation, Maps};
 pub(crate) use member_states::MemberStates;
 pub use messages::Messages;
+#[cfg(feature = "tools")]
 pub use progress::SlowCatchUp;
+#[cfg(feature = "tools")]
 pub(crate) use progress::{Conditions, Progress, Replica};
 pub use queries::{Queries, QueryViolation};
 pub use quiescence::{Fate, Truth};

@@ -8,8 +8,8 @@ use gossip_core::replica::{Wanted, write_wanted};
 
 use super::replica::{Datagram, origin};
 use super::{Flaw, Flight, Missing, REPAIR, Replicas};
+use crate::bytes::Bytes;
 use crate::forge::{Body, Known};
-use crate::fuzz::bytes::Bytes;
 use crate::report::{self, Kind};
 use crate::sim::Time;
 

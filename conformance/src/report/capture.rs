@@ -3,17 +3,18 @@
 //! The state is thread-local because the panic hook needs it: libFuzzer's own hook aborts the
 //! process, so nothing can be reported while unwinding.
 
+use core::any::Any;
 use core::cell::RefCell;
 use core::fmt;
 use std::panic::{self, AssertUnwindSafe, PanicHookInfo};
 use std::rc::Rc;
 use std::sync::Once;
 
+#[cfg(feature = "tools")]
 use gossip_core::Event;
 
 use super::timeline::{Kind, Timeline};
 use crate::sim::Time;
-use crate::swarm::panic_message;
 
 thread_local! {
     static RECORDER: RefCell<Option<Recorder>> = const { RefCell::new(None) };
@@ -140,6 +141,7 @@ fn on_panic(info: &PanicHookInfo<'_>, previous: &dyn Fn(&PanicHookInfo<'_>)) {
     previous(info);
 }
 
+#[cfg(feature = "tools")]
 pub(crate) fn is_recording() -> bool {
     Recorder::current().is_some()
 }
@@ -152,6 +154,7 @@ pub(crate) fn record(at: Time, node: Option<usize>, kind: Kind, text: impl fmt::
 }
 
 /// Adds an event of a bare node.
+#[cfg(feature = "tools")]
 pub(crate) fn record_event(at: Time, node: usize, event: &Event) {
     record(at, Some(node), Kind::Membership, event);
 }
@@ -162,6 +165,14 @@ pub(crate) fn begin_step(unread: &[u8]) {
 }
 
 /// Distinguishes the failures that share one `panic!`, so that shrinking keeps their kind.
+#[cfg(feature = "tools")]
 pub(crate) fn classify(class: impl fmt::Debug) {
     Run::update(|run| run.class = format!("{class:?}"));
+}
+
+/// The message of a caught panic.
+pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+    text.unwrap_or_default().to_owned()
 }

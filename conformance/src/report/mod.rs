@@ -9,10 +9,10 @@ mod timeline;
 
 use std::{env, fs, thread};
 
-use crate::fuzz::corpus;
-pub(crate) use capture::{
-    Recorder, Run, begin_step, capture, classify, is_recording, record, record_event,
-};
+use crate::corpus;
+pub(crate) use capture::{Recorder, Run, begin_step, capture, panic_message, record};
+#[cfg(feature = "tools")]
+pub(crate) use capture::{classify, is_recording, record_event};
 pub(crate) use timeline::Kind;
 use timeline::Timeline;
 
@@ -29,6 +29,7 @@ pub(crate) type Test<'a> = &'a dyn Fn(&[u8]);
 
 /// Runs the input of a fuzz target, and panics with a report if it fails.
 #[track_caller]
+#[cfg(any(test, feature = "tools"))]
 pub(crate) fn check(input: &[u8], test: Test<'_>) {
     if !replay(test)
         && let Some(failure) = capture(None, || test(input)).failure

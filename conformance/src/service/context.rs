@@ -12,9 +12,8 @@ use tracing::level_filters::LevelFilter;
 use tracing::subscriber::NoSubscriber;
 use tracing::{Dispatch, Span, dispatcher, field};
 
-use crate::report::{Kind, record};
+use crate::report::{Kind, panic_message, record};
 use crate::sim::{HostId, Time};
-use crate::swarm::panic_message;
 
 thread_local! {
     static NOW: Cell<Time> = const { Cell::new(Time::START) };

@@ -6,7 +6,7 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::options::Options;
-use crate::fuzz::bytes::Bytes;
+use crate::bytes::Bytes;
 use crate::report::begin_step;
 use crate::sim::network::{Delay, Effect, Scope};
 use crate::sim::{chance, pick};

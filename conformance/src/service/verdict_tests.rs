@@ -5,7 +5,7 @@ use core::future::pending;
 use std::sync::{Arc, Mutex};
 
 use super::*;
-use crate::fuzz::corpus;
+use crate::corpus;
 use crate::report::capture;
 use crate::testkit::{MILLI, SECOND};
 

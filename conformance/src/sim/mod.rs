@@ -63,8 +63,11 @@ pub use network::Network;
 pub use pending_detection::PendingDetection;
 pub use seed_offset::{seed_offset, with_seed_offset};
 pub use seeds::{Seeds, Stream};
-pub(crate) use seeds::{TrialStream, between, chance, pick, unit};
+#[cfg(feature = "tools")]
+pub(crate) use seeds::{TrialStream, between, unit};
+pub(crate) use seeds::{chance, pick};
 pub use time::Time;
+#[cfg(feature = "tools")]
 pub(crate) use time::nanos;
 pub use trace::{Fingerprint, TraceHash};
 pub use world::{Answers, SetupError, Step, World};

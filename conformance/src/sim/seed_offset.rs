@@ -68,6 +68,7 @@ pub(crate) fn apply(seed: u64) -> u64 {
 }
 
 /// The assignment that a shell command needs to repeat the current run, with a trailing space.
+#[cfg(any(feature = "service", feature = "tools"))]
 pub(crate) fn assignment() -> String {
     match seed_offset() {
         0 => String::new(),

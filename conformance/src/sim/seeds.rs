@@ -79,6 +79,7 @@ impl Stream {
 
 /// The random streams of the dimensions that a trial adds to a plan. [`Stream`] is exhaustive.
 #[derive(Clone, Copy, Debug)]
+#[cfg(feature = "tools")]
 pub(crate) enum TrialStream {
     Settings,
     Hosts,
@@ -145,6 +146,7 @@ impl Seeds {
         seeds.keyed(purpose, first, second)
     }
 
+    #[cfg(feature = "tools")]
     pub(crate) fn trial_rng(self, stream: TrialStream) -> ChaCha8Rng {
         let purpose = match stream {
             TrialStream::Settings => 100,

@@ -22,6 +22,7 @@ impl Fingerprint {
     }
 
     /// Mixes in another hash.
+    #[cfg(feature = "tools")]
     pub(crate) fn join(&mut self, other: Self) {
         self.absorb(&other.0.to_le_bytes());
     }
@@ -72,6 +73,7 @@ impl TraceHash {
     }
 
     /// Mixes in the hashes of another run.
+    #[cfg(feature = "tools")]
     pub(crate) fn join(&mut self, other: Self) {
         self.datagrams.join(other.datagrams);
         self.events.join(other.events);

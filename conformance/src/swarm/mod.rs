@@ -52,7 +52,6 @@ pub use episode::{Episode, What, WrongClocks};
 pub use features::NetworkFeature;
 pub use final_crash::FinalCrash;
 pub use hosts::{HostSettings, Liveness};
-pub(crate) use outcome::panic_message;
 pub use outcome::{Exploration, Failure, Line, Recording};
 pub use plan::Plan;
 pub use procedure::{

@@ -1,6 +1,5 @@
 //! The result of a run.
 
-use core::any::Any;
 use core::time::Duration;
 
 use super::plan::Plan;
@@ -52,13 +51,6 @@ pub enum Recording {
     Off,
     /// Record every action and every event.
     On,
-}
-
-/// The message of a caught panic.
-pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-    text.unwrap_or_default().to_owned()
 }
 
 impl Failure {

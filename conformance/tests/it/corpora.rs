@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use conformance::fuzz::{corpus, datagrams, decode, merge, phi, script, stream};
+use conformance::corpus;
+use conformance::fuzz::{datagrams, decode, merge, phi, script, stream};
 
 #[path = "../../src/fuzz/node_target.rs"]
 mod node_target;

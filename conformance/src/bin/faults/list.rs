@@ -75,6 +75,9 @@ impl Target {
             _ => "--no-default-features",
         };
         let mut arguments = vec!["-p", &self.package, features];
+        if self.package == "gossip-conformance" {
+            arguments.push("--features=tools");
+        }
         match &self.test {
             Some(test) => arguments.extend(["--test", test]),
             None => arguments.push("--lib"),

@@ -63,6 +63,7 @@ impl Delay {
     }
 
     /// The mean delay without the tail.
+    #[cfg(feature = "tools")]
     pub(crate) const fn midpoint(&self) -> Duration {
         Duration::from_nanos(self.low.midpoint(self.high))
     }

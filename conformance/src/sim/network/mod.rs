@@ -27,6 +27,7 @@ use bandwidth::TransmitQueue;
 pub use bursts::Bursts;
 use bursts::LinkState;
 pub(crate) use damage::Damage;
+#[cfg(feature = "tools")]
 pub(crate) use delay::exponential;
 pub use delay::{Delay, Tail};
 pub(crate) use endpoint::Endpoint;

@@ -115,6 +115,7 @@ impl Nat {
 
 impl Stack {
     /// Whether a host with this stack can send to an address.
+    #[cfg(feature = "tools")]
     pub(crate) fn reaches(self, address: SocketAddr) -> bool {
         Endpoint::of(address).is_some_and(|to| self.families().contains(&to.family))
     }

@@ -27,9 +27,9 @@ use super::queue::{Due, Queue};
 use super::seeds::{Seeds, Stream, between};
 use super::time::{Time, nanos};
 use super::trace::TraceHash;
-use crate::invariant::{
-    Broadcasts, EventChecker, Fate, MapView, Messages, Queries, Truth, View, Violation,
-};
+#[cfg(feature = "tools")]
+use crate::invariant::EventChecker;
+use crate::invariant::{Broadcasts, Fate, MapView, Messages, Queries, Truth, View, Violation};
 use crate::num::{narrow, position};
 use streams::Connections;
 
@@ -197,6 +197,7 @@ impl World {
     }
 
     /// Sets the work budget of a host's map steps, from its next start on.
+    #[cfg(feature = "tools")]
     pub(crate) fn set_map_step(&mut self, id: HostId, units: Option<usize>) {
         if let Some(host) = self.host_mut(id) {
             host.map_step = units;
@@ -266,11 +267,13 @@ impl World {
         self.inspector.has_reported_down(by, about)
     }
 
+    #[cfg(feature = "tools")]
     pub(crate) const fn event_checker(&mut self) -> &mut EventChecker {
         &mut self.inspector.events
     }
 
     /// Records a violation that the caller has found.
+    #[cfg(feature = "tools")]
     pub(crate) fn report(&mut self, host: HostId, violation: Violation) {
         self.inspector.report(self.now, host, violation);
     }
@@ -293,6 +296,7 @@ impl World {
     }
 
     /// Mixes the hashes of another run into this one's.
+    #[cfg(feature = "tools")]
     pub(crate) fn join_trace(&mut self, other: TraceHash) {
         self.trace.join(other);
     }
@@ -502,6 +506,7 @@ impl World {
     }
 
     /// Finds live replicas that have the same hash as another but read different values.
+    #[cfg(feature = "tools")]
     pub(crate) fn check_equal_reads(&self) -> Vec<Finding> {
         let mut found = Vec::new();
         let mut distinct: Vec<MapView> = Vec::new();

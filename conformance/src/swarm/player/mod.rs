@@ -10,6 +10,7 @@ use gossip_core::Command;
 
 use crate::invariant::{Deadline, MapViolation, Timings, Violation};
 use crate::num::{count, narrow};
+use crate::report::panic_message;
 use crate::sim::network::{Effect, Fault, FaultId, Links, Scope};
 use crate::sim::{
     Action, Disk, Finding, Host, HostId, PendingDetection, Refusals, Scrutiny, Seeds, Step, Time,
@@ -18,7 +19,7 @@ use crate::sim::{
 use crate::swarm::equal_reads::EqualReads;
 use crate::swarm::final_crash::FinalCrash;
 use crate::swarm::hosts::Liveness;
-use crate::swarm::outcome::{Exploration, Failure, Line, Recording, panic_message};
+use crate::swarm::outcome::{Exploration, Failure, Line, Recording};
 use crate::swarm::plan::Plan;
 use crate::swarm::sustained::{LatencyTracker, Sustained, stepping_time};
 use crate::swarm::trace_text::with_names;

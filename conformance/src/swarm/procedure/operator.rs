@@ -14,12 +14,13 @@ use crate::invariant::{
     Conditions, Deadline, Departure, Ledger, MissingWrite, Progress, Reads, Replica,
 };
 use crate::num::count;
+use crate::report::panic_message;
 use crate::sim::network::{Delay, Effect, Fault, FaultId, Scope};
 use crate::sim::{
     Action, Disk, Durability, Finding, Host, HostId, HostSet, Scrutiny, Seeds, Time, TrialStream,
     World,
 };
-use crate::swarm::outcome::{Line, Recording, panic_message};
+use crate::swarm::outcome::{Line, Recording};
 use crate::swarm::random::choose;
 use crate::swarm::trace_text;
 

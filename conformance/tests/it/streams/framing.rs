@@ -1,6 +1,6 @@
 //! The stream format.
 
-use conformance::fuzz::{self, corpus};
+use conformance::{corpus, fuzz};
 use gossip_net::connection_pool::{
     CloseReason, Decoder, Frame, MAX_PAYLOAD_BYTES, Preamble, StreamError, preamble,
 };

@@ -1,6 +1,7 @@
 //! A reader for fuzzer input. Bytes past the end read as zero, so every input is valid and
 //! truncating an input simplifies it.
 
+#[cfg(feature = "tools")]
 use core::time::Duration;
 
 /// The bytes not read yet.
@@ -33,6 +34,7 @@ impl Bytes<'_> {
 
     /// Reads a duration on a logarithmic scale, from zero to several hours. The byte holds a
     /// five-bit exponent and a three-bit mantissa.
+    #[cfg(feature = "tools")]
     pub(crate) fn time(&mut self) -> Duration {
         let byte = u32::from(self.byte());
         let mantissa = u64::from(byte & 7);
