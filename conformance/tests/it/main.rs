@@ -85,6 +85,7 @@ mod removal;
 mod repair_floods;
 #[cfg(feature = "service")]
 mod request_outcomes;
+#[cfg(feature = "service")]
 mod requests;
 mod reverts;
 mod rewrites;
