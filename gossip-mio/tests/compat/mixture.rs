@@ -124,7 +124,9 @@ fn every_kind_of_node_shares_one_cluster() {
     for writer in ["new", "old", "mio", "async-std", "tokio"] {
         let key = Key::new(writer).unwrap();
         eventually(&format!("the write of {writer} to reach every map"), || {
-            mio.get(&key).and(task.get(&key)).and(tokio.get(&key))?;
+            mio.map().get(&key)?;
+            task.map().get(&key)?;
+            tokio.map().get(&key)?;
             new.control
                 .entries(writer)
                 .pop()
