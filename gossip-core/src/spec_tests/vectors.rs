@@ -45,7 +45,16 @@ fn datagram_decoding_matches_the_vectors() {
         .map(|(name, bytes)| json!({ "name": name, "bytes": hex(bytes), "says": datagram(bytes).value }))
         .partition(|vector| {
             let name = vector["name"].as_str().unwrap();
-            let prefixes = ["query-refusal", "direct-", "broadcast-", "flow", "padding", "compressed"];
+            let prefixes = [
+                "query-refusal",
+                "query-forgotten",
+                "query-answer-too-large",
+                "direct-",
+                "broadcast-",
+                "flow",
+                "padding",
+                "compressed",
+            ];
             prefixes.iter().any(|prefix| name.starts_with(prefix))
         });
     let ping = from_a(Message::Ping { token: 5 }, &[]);
