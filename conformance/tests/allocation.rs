@@ -248,6 +248,8 @@ fn held() {
                 ids.fold(head.clone(), |b, id| item(b, known(id, 1)))
             }
         };
+        // A heartbeat names its sender by the top two bytes of the id, which must be unambiguous.
+        let beating = (256 + round) << 48;
         let cases = [
             ("ping", from().ping(7)),
             (
@@ -255,9 +257,9 @@ fn held() {
                 leg(2).delta(known(one(7), 200), 0, 200, 0, &tombstones.0),
             ),
             ("keys", leg(2).delta(known(one(8), 150), 0, 150, 0, &keys.0)),
-            ("value", leg(2).delta(known(one(9), 1), 0, 1, 0, &value.0)),
+            ("value", leg(2).delta(known(beating, 1), 0, 1, 0, &value.0)),
             // From a known member, because a heartbeat from an unknown one is dropped.
-            ("heartbeat", Body::from(one(9), STAMP).heartbeat(round)),
+            ("heartbeat", Body::from(beating, STAMP).heartbeat(round)),
             (
                 "votes",
                 leg(2).delta(known(one(10), 1), 0, 1, 0, &votes(round)),
