@@ -1,17 +1,16 @@
 #!/usr/bin/env python3
 """A minimal gossip node in Python, written from the specification alone.
 
-It follows gossip-core/docs/MINIMAL.md, whose rules are named here as I1 to I31. It needs
+It follows gossip-core/docs/MINIMAL.md, whose rules are named here as I1 to I25. It needs
 nothing but Python 3.9.
 
     python3 node.py --name py --seed 127.0.0.1:7946 --set role=teacher
 
 The node joins a cluster through the seed, stays up, refutes votes against itself,
-tells its attributes, reads and writes the shared map, and leaves on Ctrl-C.
+tells its attributes, and leaves on Ctrl-C.
 Commands on its standard input are:
 
-    members          get KEY          put KEY=VALUE      set KEY=VALUE
-    leave            map              delete KEY         unset KEY
+    members          set KEY=VALUE      unset KEY        leave
 
 Read `Node` first: it is the protocol. state.py has what a node knows, and wire.py the
 bytes in which it says that. README.md lists what the node leaves out.
@@ -30,7 +29,7 @@ import sys
 import time
 from typing import Optional
 
-from state import INTERVAL, Log, Logs, SharedMap, cut
+from state import INTERVAL, Log, Logs, cut
 from wire import (
     ENTRY, HEARTBEAT, MESSAGE, ORIGIN, Address, Dropped, Fields, Origin, cluster_tag, many,
     new_stamp, node_id, open_datagram, pack_address, read_votes, seal, settings_digest,
@@ -60,11 +59,10 @@ class Node:
         self.token = random.getrandbits(32)  # for a node of the same name
         self.logs = Logs()
         self.own = self.logs.known[self.id] = Log(new_stamp())
-        self.map = SharedMap(self.hash_key, Origin(self.id, self.own.generation))
-        self.source = seed  # who sends the whole map
         self.write(b"\x00", pack_address(self.address))
         self.write(b"\x01", name.encode())
         self.write(b"\x09", b"\0" + settings_digest(neighbours=0))  # I20a: it does not vote
+        self.write(b"\x0b", b"\x20")  # I1: it has no shared map
         self.write(b"\x02", b"\0")
 
     # Its own log
@@ -101,19 +99,12 @@ class Node:
         self.write(key.encode(), None if value is None else value.encode())
         self.tell()
 
-    def put(self, key: str, value: Optional[str]) -> None:
-        """I30: write a key of the shared map, or delete it with None."""
-        if is_legal(key, value):
-            self.map.put(key.encode(), None if value is None else value.encode())
-            self.tell_writes()
-
     def begin_again(self, beyond: int) -> None:
         """I23: others know this node from a later life. Begin one that is later still."""
         entries = list(self.own.entries.values())
         self.own = self.logs.known[self.id] = Log(max(new_stamp(), beyond + 1))
         for entry in entries:
             self.write(entry["key"], entry["value"])
-        self.map.begin_again(Origin(self.id, self.own.generation))
         self.tell()
 
     # What it sends
@@ -150,10 +141,6 @@ class Node:
             self.asked.add(to)
         table_hash = self.table_hash()
         items = list(proof or [])
-        map_hash = self.map.hash()
-        if map_hash:  # else it knows nothing of the map
-            stamp = self.map.prune_stamp
-            items.append({"kind": "MapSummary", "hash": map_hash, "prune_stamp": stamp})
         for id, log in self.logs.known.items():
             check = summary_check(table_hash, Origin(id, log.generation))
             items.append(
@@ -177,11 +164,6 @@ class Node:
         to = self.listeners()
         for tree in range(2 if to else 0):
             self.push(to[tree % len(to)], tree, ALL_IDS, self.own_deltas()[-1:])
-
-    def tell_writes(self) -> None:
-        """I30: have a member tell all others what is new in the map."""
-        for to in self.listeners()[:1]:
-            self.push(to, 0, ALL_IDS, list(self.map.own_runs())[-1:])
 
     def listeners(self) -> list[Address]:
         """Two members that know this node. Those that were heard last come first."""
@@ -207,9 +189,6 @@ class Node:
             self.turn += 1
             self.send_syn(members[self.turn % len(members)])
             self.send_heartbeats(members)
-            missed = self.map.missed()
-            if missed:
-                self.send(self.source, missed)
 
     def send_heartbeats(self, members: list[Address]) -> None:
         """I14: who hears these takes the node for alive."""
@@ -280,8 +259,6 @@ class Node:
         for item in message["items"]:
             if item["kind"] == "Delta" and self.take(item):
                 news.append((item["origin"], item))
-            elif item["kind"] == "MapRun" and self.map.take_run(item):
-                news.append((item["origin"].id, item))
         segment = message["segment"]
         for id, to in self.members().items():
             items = [item for origin, item in news if origin != id]
@@ -327,32 +304,6 @@ class Node:
         if (origin.id, message["token"]) == (self.id, self.token):
             say({"twin": "%s:%d" % address})
             self.ended = True
-
-    # The shared map
-
-    def on_mapruns(self, _: Address, __: Origin, message: Fields) -> None:
-        for item in message["items"]:
-            if item["kind"] == "MapRun":
-                self.map.take_run(item)
-
-    def on_mapchunk(self, address: Address, origin: Origin, message: Fields) -> None:
-        if message["chunk"]["receiver"] == self.map.own:
-            request = self.map.take_chunk(origin, message["chunk"], message["pieces"])
-            if self.map.delta and self.map.delta.sender == origin:
-                self.source = address
-            if request:
-                self.send(address, request)
-
-    def on_mappull(self, address: Address, origin: Origin, message: Fields) -> None:
-        """I28: the other map is another one. Give what is from here, and ask for everything."""
-        self.on_mapwant(address, origin, message)
-        if not self.map.delta_is_coming():
-            self.send(address, self.map.pull())
-
-    def on_mapwant(self, address: Address, _: Origin, __: Fields) -> None:
-        """I31: somebody misses writes."""
-        for run in self.map.own_runs():
-            self.send(address, {"kind": "MapRuns", "items": [run]})
 
     # Its life
 
@@ -410,13 +361,6 @@ class Commands:
             }})
         elif command in ("set", "unset"):
             node.set(key, value if command == "set" else None)
-        elif command in ("put", "delete"):
-            node.put(key, value if command == "put" else None)
-        elif command == "get":
-            found = node.map.get(key.encode())
-            say({"key": key, "value": None if found is None else text(found)})
-        elif command == "map":
-            say({"map": node.map.read_all()})
         elif command == "leave":
             node.leave()
         elif command:

@@ -207,38 +207,14 @@ class Interoperation(unittest.TestCase):
         self.assertEqual(message, {"kind": "Pong", "token": 7})
         self.assertEqual(sender.id, wire.node_id("py"))
 
-    def test_map(self) -> None:
-        a, b, c = self.agents
-        b.ask("put", "color=red")
-        until("py reads what b writes", lambda: self.read("color") == "red")
-        self.node.type("put color=blue")
+    def test_declares_that_it_has_no_map(self) -> None:
+        """The agents use all of their map beside it."""
         for agent in self.agents:
-            until(f"{agent.name} reads what py writes", lambda: agent.ask("get", "color") == "blue")
-        self.node.type("delete color")
+            self.assertNotIn("large_writes", agent.member("py")["lacks"])
+        large = "x" * 2000
+        self.agents[1].ask("put", f"large={large}")
         for agent in self.agents:
-            until(f"{agent.name} sees it deleted", lambda: agent.ask("get", "color") == "")
-        c.ask("put", "shape=round")
-        until("py reads what c writes", lambda: self.read("shape") == "round")
-        a.ask("delete", "shape")
-        until("py sees it deleted", lambda: self.read("shape") is None)
-
-    def read(self, key: str) -> Optional[str]:
-        return self.node.ask(f"get {key}", "value")
-
-    def test_newcomer_learns_the_whole_map(self) -> None:
-        """It is longer than the first answer, so the newcomer has to ask for the rest."""
-        long = "x" * 1000
-        for number in range(40):
-            self.agents[number % 3].ask("put", f"long-{number}={long}{number}")
-        newcomer = self.start("reader")
-
-        def has_all() -> bool:
-            values = newcomer.ask("map", "map")
-            return all(values.get(f"long-{n}") == f"{long}{n}" for n in range(40))
-
-        until("the newcomer has the map", has_all)
-        newcomer.type("leave")
-        self.all_show("reader", status="left")
+            until(f"{agent.name} reads what b writes", lambda: agent.ask("get", "large") == large)
 
     def test_refutes_votes(self) -> None:
         """It stands still until it is held down, and answers the votes by one more entry."""

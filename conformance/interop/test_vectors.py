@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import wire
-from state import Logs, SharedMap
+from state import Logs
 from wire import ITEM, MESSAGE, ORIGIN, Dropped, Origin
 
 DEFAULT = Path(__file__).resolve().parent / "../../gossip-core/vectors"
@@ -167,16 +167,6 @@ class Tables(unittest.TestCase):
             for id, log in logs.known.items()
         )
         self.assertEqual(sum(parts) % 2**128, last_hash)
-
-    def test_map(self) -> None:
-        for case in load("maps")["cases"]:
-            shared = SharedMap(wire.table_key("test"), Origin(0, 0))
-            for run in case["runs"]:
-                self.assertTrue(shared.take_run(ITEM.decode(bytes.fromhex(run["item"]))))
-            with self.subTest(case["what"]):
-                first = shared.get(b"color")
-                self.assertEqual([first.decode()] if first else [], case["read"][:1])
-                self.assertEqual(shared.hash(), number(case["hash"]))
 
 
 if __name__ == "__main__":

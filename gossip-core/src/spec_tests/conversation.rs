@@ -220,10 +220,6 @@ fn the_recorded_conversation_matches_real_nodes() {
             "rest",
             &find(&|sent| from(sent, "b", 20_000) && is(sent, "Exchange")),
         ),
-        (
-            "write",
-            &find(&|sent| from(sent, "b", WRITE_AT_MS) && carries(sent, "MapRun")),
-        ),
         ("vote", &transcript(vote)),
         (
             "refutation",

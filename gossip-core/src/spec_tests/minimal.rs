@@ -6,7 +6,6 @@ use std::vec::Vec;
 
 use super::conversation::{Network, address};
 use super::examples::{CLUSTER, START_UNIX_MS, framed, id};
-use super::minimal_map::MinimalMap;
 use super::nested::stamp;
 use crate::api::event::Event;
 use crate::base::codec;
@@ -14,14 +13,13 @@ use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
 use crate::base::time::UnixTime;
 use crate::model::member_log::attribute::{
-    ADDRESS, NAME, SETTINGS, STATUS, VOTES, decode_address, decode_votes, encode_address,
-    encode_settings, encode_up,
+    ADDRESS, CAPABILITIES, NAME, SETTINGS, STATUS, VOTES, decode_address, decode_votes,
+    encode_address, encode_settings, encode_up,
 };
 use crate::model::member_log::log::{CompleteDelta, Log};
 use crate::model::member_log::table_hash::{HashKey, Salt};
 use crate::model::membership::Region;
 use crate::model::membership::segment::Segment;
-use crate::model::replica::Pull;
 use crate::node::Status;
 use crate::wire::datagram::Datagram;
 use crate::wire::frame::{FRAME_HEADER_BYTES, FRAME_TRAILER_BYTES};
@@ -30,8 +28,11 @@ use crate::wire::message::{
 };
 use crate::{Config, Node, SettingsDigest};
 
+/// The capabilities of a node that has no shared map (rule I1).
+const NO_MAP: &[u8] = &[0x20];
+
 /// A node that implements only the required part of the protocol.
-pub(super) struct Minimal {
+struct Minimal {
     own: NodeId,
     seed: SocketAddr,
     /// All known logs, including its own.
@@ -48,15 +49,15 @@ pub(super) struct Minimal {
     is_up: bool,
     beats: u64,
     turn: usize,
-    pub(super) map: MinimalMap,
     out: Vec<(SocketAddr, Vec<u8>)>,
 }
 
 impl Minimal {
-    pub(super) fn new(name: &str, own: SocketAddr, seed: SocketAddr, millis: u64) -> Self {
+    fn new(name: &str, own: SocketAddr, seed: SocketAddr, millis: u64) -> Self {
         let mut log = Log::new(Generation::new(stamp(millis, 77)));
         log.write(0, ADDRESS, Some(&encode_address(own)));
         log.write(0, NAME, Some(name.as_bytes()));
+        log.write(0, CAPABILITIES, Some(NO_MAP));
         log.write(0, STATUS, Some(&[0]));
         let own = id(name);
         Self {
@@ -70,19 +71,18 @@ impl Minimal {
             is_up: false,
             beats: 0,
             turn: 0,
-            map: MinimalMap::default(),
             out: Vec::new(),
         }
     }
 
-    pub(super) fn sender(&self) -> Origin {
+    fn sender(&self) -> Origin {
         Origin {
             id: self.own,
             generation: self.logs[&self.own].generation(),
         }
     }
 
-    pub(super) fn send(&mut self, to: SocketAddr, message: Message, items: &[Item<'_>]) {
+    fn send(&mut self, to: SocketAddr, message: Message, items: &[Item<'_>]) {
         let mut body = Vec::new();
         codec::append(&mut body, &(self.sender(), message));
         items.iter().for_each(|item| codec::append(&mut body, item));
@@ -127,7 +127,6 @@ impl Minimal {
             })
         }));
         items.push(Item::Complete(Region::ALL));
-        items.extend(self.map.summary().map(Item::MapSummary));
         self.send(to, self.leg(1, ModeTag::PushPull), &items);
     }
 
@@ -201,24 +200,12 @@ impl Minimal {
                     self.declare(now, &up);
                 }
             }
-            Message::Push(_) | Message::MapRuns => {
+            Message::Push(_) => {
                 for item in read.items {
-                    match item {
-                        Item::Delta(delta) => self.learn(now, &delta),
-                        Item::MapRun(run) => self.map.on_batch(&run),
-                        _ => {}
+                    if let Item::Delta(delta) = item {
+                        self.learn(now, &delta);
                     }
                 }
-            }
-            Message::MapChunk => {
-                let own = self.sender();
-                let pull = self.map.on_chunk(own, from, read.items.bytes());
-                self.request_map(from, pull);
-            }
-            Message::MapPull | Message::MapWant => {
-                self.send_writes(from, Message::MapRuns);
-                let pull = self.map.on_difference();
-                self.request_map(from, pull.filter(|_| read.message == Message::MapPull));
             }
             _ => {}
         }
@@ -270,14 +257,6 @@ impl Minimal {
         self.send(from, self.leg(2, head.mode), &items);
     }
 
-    fn request_map(&mut self, to: SocketAddr, pull: Option<Pull>) {
-        if let Some(pull) = pull {
-            let mut body = Vec::new();
-            codec::append(&mut body, &(self.sender(), Message::MapPull, pull));
-            self.out.push((to, framed(&body)));
-        }
-    }
-
     /// Applies a delta that continues or replaces a known log.
     fn learn(&mut self, now: u64, delta: &Delta<'_>) {
         let known = self.logs.get(&delta.origin);
@@ -286,11 +265,11 @@ impl Minimal {
         });
         let is_new = (delta.generation, delta.frontier) > (generation, frontier);
         let is_removed = known.is_some_and(|log| log.removed_at().is_some());
-        let continues = delta.after == 0
-            || delta.generation == generation
-                && delta.after <= frontier
-                && delta.floor <= frontier
-                && !is_removed;
+        let extends_log = delta.generation == generation
+            && delta.after <= frontier
+            && delta.floor <= frontier
+            && !is_removed;
+        let continues = delta.after == 0 || extends_log;
         let is_whole = delta.upto == delta.frontier;
         if delta.origin == self.own && is_new {
             return self.outlive(now, delta.generation);
@@ -331,7 +310,6 @@ impl Minimal {
 
     /// Runs one round.
     fn on_interval(&mut self, now: u64) {
-        self.map.on_interval();
         let members = self.others();
         let to = match members.len() {
             0 if self.is_up => return,
@@ -370,7 +348,7 @@ fn whole(origin: NodeId, log: &Log) -> Delta<'_> {
 
 /// Runs the real nodes and the minimal one, which has port 9. If `is_cut`, its datagrams to the
 /// first node are dropped.
-pub(super) fn play(network: &mut Network, minimal: &mut Minimal, from: u64, to: u64, is_cut: bool) {
+fn play(network: &mut Network, minimal: &mut Minimal, from: u64, to: u64, is_cut: bool) {
     for now in from..to {
         if now % 1000 == 0 {
             minimal.on_interval(now);

@@ -13,7 +13,6 @@ mod datagram;
 pub(crate) mod document;
 mod examples;
 mod minimal;
-mod minimal_map;
 mod nested;
 mod trace;
 mod vectors;
