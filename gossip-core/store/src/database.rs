@@ -194,9 +194,8 @@ impl Database {
 impl Drop for Database {
     /// Leaves the file as a crash would, which loses nothing because every commit is durable.
     ///
-    /// On a clean close redb saves its allocator state, in a form that release 0.2.0 (redb 2.6)
-    /// takes for corruption. That would prevent a downgrade, and gain nothing: the integrity check
-    /// at opening rebuilds that state anyway.
+    /// On a clean close redb would commit its allocator state, at a point where no error can be
+    /// reported. That gains nothing: the integrity check at opening rebuilds that state anyway.
     fn drop(&mut self) {
         self.backend.freeze();
     }

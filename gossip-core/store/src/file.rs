@@ -66,7 +66,7 @@ impl File {
         written
     }
 
-    /// Closes the file in a form that earlier releases can open.
+    /// Empties the journal and closes the file.
     pub(crate) fn close(mut self) -> Result<(), CloseError> {
         let closed = self.run(Journaled::close);
         // This comes last, because the file may be removed during the checkpoint.
@@ -155,7 +155,7 @@ enum Access {
 
 /// An open file with a whole-file lock: shared for reading, exclusive for writing.
 ///
-/// redb's own byte-range locks would not exclude release 0.2.0, which uses `flock`.
+/// This is the store's only lock, because redb does not lock the backend that it is given.
 #[derive(Debug)]
 struct Lock(fs::File);
 

@@ -12,8 +12,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 pub struct Inspection {
     /// The keys and values, as [`Store::read`](crate::Store::read) returns them.
     pub records: Vec<(Vec<u8>, Vec<u8>)>,
-    /// Whether the store was left without being closed, and so has format 4. Releases before 0.10.0
-    /// refuse it until a later release has opened and closed it.
+    /// Whether the store was left without being closed, as after a crash. The records include
+    /// those of the journal, so nothing is lost.
     pub has_open_journal: bool,
 }
 

@@ -2,9 +2,8 @@
 
 pub(crate) const PAGE_SIZE: u64 = 4096;
 
-/// The pages that follow the file header in stores that release 0.2.0 creates. Current redb accepts
-/// any number and writes 0, but release 0.2.0 (redb 2.6) panics when it grows such a file. redb does
-/// not use the pages, so they hold the journal.
+/// The pages that follow the file header and hold the journal. redb accepts any number of them, and
+/// does not use them. The number is part of the file format, so it cannot change.
 pub(crate) const REGION_HEADER_PAGES: u64 = 130;
 
 pub(crate) fn to_u64(bytes: usize) -> u64 {

@@ -1,7 +1,7 @@
 //! The record in the tree that says whether the journal is in use (rule K8).
 //!
-//! It takes the place of the node's `Format` record, and begins with format 4. A release without the
-//! journal therefore refuses the store instead of dropping the frames.
+//! It takes the place of the node's `Format` record, and begins with format 4. A node that is given
+//! the tree alone therefore refuses it instead of dropping the frames.
 
 use super::frame::Epoch;
 

@@ -308,8 +308,8 @@ impl Journaled {
         Ok(())
     }
 
-    /// Empties the journal and removes the marker, so that earlier releases can open the store. An
-    /// error loses nothing.
+    /// Empties the journal and removes the marker, which shows that the store was closed. An error
+    /// loses nothing.
     pub(crate) fn close(&mut self) -> Result<(), Error> {
         self.tail = None;
         self.reread_marker()?;

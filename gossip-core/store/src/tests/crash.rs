@@ -279,46 +279,14 @@ fn random_crashes_lose_no_acknowledged_write() {
     assert_eq!(phases.len(), 9, "every phase is hit: {phases:?}");
 }
 
-/// Reads a copy of a store the way release 0.2.0 does, and checks that it can write to it.
-fn read_with_redb_2(bytes: &[u8]) -> Vec<Record> {
-    use redb2::ReadableTable;
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, bytes).unwrap();
-    let mut database = redb2::Database::create(&file).unwrap();
-    database.check_integrity().unwrap();
-    let transaction = database.begin_write().unwrap();
-    let definition = redb2::TableDefinition::<&[u8], &[u8]>::new("records");
-    let mut table = transaction.open_table(definition).unwrap();
-    let records = table.iter().unwrap().map(Result::unwrap);
-    let records = records.map(|(key, value)| (key.value().to_vec(), value.value().to_vec()));
-    let records = records.collect();
-    // Growing the file exercises its layout.
-    table.insert(&b"large"[..], &*vec![1; bytes.len()]).unwrap();
-    drop(table);
-    transaction.commit().unwrap();
-    records
-}
-
 #[test]
-#[ignore = "long"]
-fn release_0_2_0_opens_a_closed_store_that_is_new_grown_or_compacted() {
+fn dropping_a_database_writes_nothing() {
     let disk = Disk::default();
-    let reopen = |work: &dyn Fn(&mut Database)| {
-        let (mut database, _) = open_tree(&disk).unwrap();
-        work(&mut database);
-        drop(database);
-        let expected = read_tree(&disk).unwrap();
-        assert!(read_with_redb_2(&disk.bytes()) == expected);
-        disk.len().unwrap()
-    };
-    let keys = || (0..400_u64).map(|n| n.to_be_bytes().repeat(3));
-    let puts = keys().map(|key| (key, Some(vec![1; 500]))).collect();
-    let removals = keys().skip(40).map(|key| (key, None)).collect();
-    reopen(&|_| {});
-    reopen(&|database| write(database, &puts).unwrap());
-    let grown = reopen(&|database| write(database, &removals).unwrap());
-    let compacted = reopen(&|database| database.compact(0).unwrap());
-    assert!(compacted < grown);
+    let (mut database, _) = open_tree(&disk).unwrap();
+    write(&mut database, &vec![(vec![1], Some(vec![2]))]).unwrap();
+    let before = disk.bytes();
+    drop(database);
+    assert!(disk.bytes() == before);
 }
 
 #[test]

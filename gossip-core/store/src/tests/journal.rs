@@ -1,4 +1,4 @@
-//! The journal: its cost, corruption, and its coexistence with redb and with earlier releases.
+//! The journal: its cost, corruption, and its coexistence with redb.
 
 use std::ops::Range;
 
@@ -92,7 +92,7 @@ fn a_lost_page_or_an_erased_journal_is_reported() {
 }
 
 #[test]
-fn a_release_without_the_journal_refuses_a_store_until_it_is_closed() {
+fn the_tree_alone_is_refused_until_the_store_is_closed() {
     let restore = |records: Vec<Record>| {
         let identity = Identity::new("a", "127.0.0.1:1".parse().unwrap()).unwrap();
         Node::restore(
@@ -166,48 +166,38 @@ fn a_small_retry_after_a_failed_checkpoint_is_durable() {
     }
 }
 
-/// Grows, empties, compacts and closes a file with one version of redb.
-macro_rules! exercise {
-    ($redb:ident, $path:expr, $compact:expr) => {{
-        let mut database = $redb::Database::create($path).unwrap();
-        database.check_integrity().unwrap();
-        let definition = $redb::TableDefinition::<&[u8], &[u8]>::new("records");
-        for is_removal in [false, true] {
-            let transaction = database.begin_write().unwrap();
-            let mut table = transaction.open_table(definition).unwrap();
-            for key in 100..140_u8 {
-                match is_removal {
-                    true => drop(table.remove(&[key][..]).unwrap()),
-                    false => drop(table.insert(&[key][..], &*vec![key; 60_000]).unwrap()),
-                }
+/// Grows, empties, compacts and closes a file with redb alone.
+fn exercise(path: &std::path::Path) {
+    let mut database = redb::Database::create(path).unwrap();
+    database.check_integrity().unwrap();
+    let definition = redb::TableDefinition::<&[u8], &[u8]>::new("records");
+    for is_removal in [false, true] {
+        let transaction = database.begin_write().unwrap();
+        let mut table = transaction.open_table(definition).unwrap();
+        for key in 100..140_u8 {
+            if is_removal {
+                table.remove(&[key][..]).unwrap();
+            } else {
+                table.insert(&[key][..], &*vec![key; 60_000]).unwrap();
             }
-            drop(table);
-            transaction.commit().unwrap();
         }
-        $compact(&mut database);
-    }};
+        drop(table);
+        transaction.commit().unwrap();
+    }
+    database.compact(redb::CompactionMode::Maximum).unwrap();
 }
 
 #[test]
 #[ignore = "long"]
-fn no_version_of_redb_in_use_touches_the_journal() {
+fn redb_does_not_touch_the_journal() {
     let (disk, expected) = with_frames();
     let (file, before) = (tempfile::NamedTempFile::new().unwrap(), disk.bytes());
-    let check = || {
-        // The receipt precedes the journal.
-        let unused = 512..AREA.end;
-        assert!(std::fs::read(&file).unwrap()[unused.clone()] == before[unused]);
-        assert_eq!(Store::read(&file).unwrap(), expected);
-    };
     std::fs::write(&file, &before).unwrap();
-    exercise!(redb2, &file, |it: &mut redb2::Database| it
-        .compact()
-        .unwrap());
-    check();
-    exercise!(redb, &file, |it: &mut redb::Database| {
-        it.compact(redb::CompactionMode::Maximum).unwrap();
-    });
-    check();
+    exercise(file.path());
+    // The receipt precedes the journal.
+    let unused = 512..AREA.end;
+    assert!(std::fs::read(&file).unwrap()[unused.clone()] == before[unused]);
+    assert_eq!(Store::read(&file).unwrap(), expected);
 }
 
 #[test]

@@ -16,7 +16,7 @@ use disk::Disk;
 
 type Batch = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
-/// Opens only the tree, as a release without the journal does.
+/// Opens only the tree, without the journal.
 fn open_tree(disk: &Disk) -> Result<(Database, Vec<Record>), redb::Error> {
     let (database, records) = Database::load(disk.backend())?;
     Ok((database, records.into_records().collect()))
@@ -356,9 +356,9 @@ fn reading_needs_an_existing_file_that_no_writer_has_open() {
     assert!(!path.exists());
 }
 
-/// Release 0.2.0 takes the same lock as `File::try_lock`.
+/// Every release takes the same lock as `File::try_lock`, so two of them exclude each other.
 #[test]
-fn the_lock_excludes_release_0_2_0_in_both_directions() {
+fn the_lock_excludes_a_whole_file_lock_in_both_directions() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.redb");
     let store = Store::open(&path, Duration::ZERO).unwrap();
