@@ -78,8 +78,8 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} refuses writes because a member is outdated"
-          description: "Upgrade the member that gossip doctor or the write's error names, or forget it if it is gone."
+          summary: "{{ $labels.instance }} knows a member whose release is too old"
+          description: "Upgrade the member that gossip status names, or forget it if it is gone."
 
       - alert: GossipMapOverflow
         expr: gossip_condition{condition="map_overflow"} == 1
@@ -223,7 +223,7 @@ groups:
           description: "The cluster is partitioned, or two clusters have formed. Compare gossip members on several nodes."
 
       # Maps always differ briefly during writes, so this fires only when none is changing.
-      # gossip_map_hash also changes with member state, but agents up to 0.5.0 have no other hash.
+      # The first case ignores writes to member state, and the second finds differences in it.
       - alert: GossipMapsDiffer
         expr: >-
           count by(job) (count_values by(job) ("hash", gossip_shared_keys_hash)) > 1

@@ -658,6 +658,6 @@ tests:
         exp_alerts:
           - exp_labels: { job: g, instance: a, condition: outdated_member, severity: warning }
             exp_annotations:
-              summary: "a refuses writes because a member is outdated"
-              description: "Upgrade the member that gossip doctor or the write's error names, or forget it if it is gone."
+              summary: "a knows a member whose release is too old"
+              description: "Upgrade the member that gossip status names, or forget it if it is gone."
       - { eval_time: 33m, alertname: GossipOutdatedMember }

@@ -198,13 +198,13 @@ pub(crate) struct NewSeeds {
     pub(crate) seeds: Vec<String>,
 }
 
-/// The response of `POST /v1/seeds`. Agents of 0.2.0 send only `seeds`.
+/// The response of `POST /v1/seeds`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Seeds {
     pub(crate) seeds: Vec<SocketAddr>,
     /// The number of other live members.
-    pub(crate) peers: Option<u64>,
-    pub(crate) outcomes: Option<Vec<AddedSeed>>,
+    pub(crate) peers: u64,
+    pub(crate) outcomes: Vec<AddedSeed>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

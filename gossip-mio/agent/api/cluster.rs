@@ -1,6 +1,6 @@
 //! The responses that describe the agent and its cluster.
 //!
-//! The CLI also reads those of older and newer agents. Missing fields therefore have defaults, and
+//! The CLI also reads those of the last and the next release. Missing fields therefore have defaults, and
 //! a value from a set that may grow, such as a capability, is a string.
 
 mod member;
@@ -77,10 +77,10 @@ pub(crate) struct DoctorCheck {
 }
 
 impl DoctorCheck {
-    /// The released name of the check of the attributes' size, which scripts may select.
+    /// The name of the check of the attributes' size, which scripts may select.
     pub(crate) const ATTRIBUTES: &str = "state";
 
-    /// The released name of the check of the `fanout` setting.
+    /// The name of the check of the `fanout` setting.
     pub(crate) const FANOUT: &str = "fan-out";
 }
 

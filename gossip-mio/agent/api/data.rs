@@ -32,13 +32,7 @@ pub(crate) struct MapEntry {
 pub(crate) struct DeletePrefix {
     pub(crate) prefix: String,
     /// Confirms an empty prefix.
-    #[serde(default, deserialize_with = "boolean_or_none")]
     pub(crate) all: Option<bool>,
-}
-
-/// Release 0.4.0 ignores a value of any other type.
-fn boolean_or_none<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<bool>, D::Error> {
-    Ok(serde_json::Value::deserialize(from)?.as_bool())
 }
 
 #[derive(Serialize, Deserialize)]

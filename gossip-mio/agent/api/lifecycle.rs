@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use serde::de::{Deserializer, Error};
 use serde::{Deserialize, Serialize};
 
 /// A duration as a JSON number, rounded to microseconds like those of the library.
@@ -53,14 +52,7 @@ pub(crate) struct LeaveRequest {
     #[serde(default)]
     pub(crate) forget: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[serde(default, deserialize_with = "any_duration")]
     pub(crate) wait_s: Option<Seconds>,
-}
-
-/// Release 0.4.0 accepts a wait beyond the library's range, such as `i64::MAX` for no limit.
-fn any_duration<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Seconds>, D::Error> {
-    let time = Option::deserialize(from)?.map(Duration::try_from_secs_f64);
-    Ok(time.transpose().map_err(Error::custom)?.map(Seconds))
 }
 
 #[derive(Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! The answer that reports a failed query handler.
 //!
 //! The wire format has no status field, so the error is a payload with a reserved prefix:
-//! `\0gossip/error:KIND:REASON`. It is valid UTF-8, which older agents display legibly.
+//! `\0gossip/error:KIND:REASON`. It is valid UTF-8, which an embedded node can display as it is.
 
 /// No text answer starts with NUL.
 const ERROR_PREFIX: &str = "\0gossip/error:";

@@ -1,7 +1,7 @@
 //! The marks by which an import recognises an export that was cut.
 //!
 //! The first and the last record of an export each have a whitespace pattern before their closing
-//! brace. Released importers refuse an unknown field, and `jq` would take an extra line for a key,
+//! brace. An import refuses an unknown field, and `jq` would take an extra line for a key,
 //! but both ignore whitespace. A single record needs no marks, because no part of it is valid JSON.
 
 use std::io::{self, Write};

@@ -14,12 +14,13 @@ use clap::{Arg, ArgAction, Command};
 /// The prefix of the environment variables that stand in for flags.
 pub(crate) const VARIABLE_PREFIX: &str = "GOSSIP_";
 
-/// The flags whose variables release 0.2.0 reads. It starts whatever the others contain.
-const RELEASED_FLAGS: &str = "config name bind advertise seed expect set state datacenter bridge \
+/// The flags whose variables stop the agent if they are invalid. The manual promises that it starts
+/// whatever the others contain.
+const STRICT_FLAGS: &str = "config name bind advertise seed expect set state datacenter bridge \
     cluster admit admit-name key-file encryption interval fanout socket no-control http \
     http-public http-token-file output";
 
-/// The later flags that protect the cluster, and whose variables are therefore never ignored.
+/// The further flags that protect the cluster, and whose variables are therefore never ignored.
 const SECURITY_FLAGS: &str = "transport tls-ca tls-cert tls-key tls-name accept-key-changes";
 
 /// Configures how a flag is read from its environment variable. An empty variable counts as unset,
@@ -39,12 +40,11 @@ pub(crate) fn read(option: Arg) -> Arg {
     }
 }
 
-/// The warning for a flag's variable that is invalid, and that must not keep the agent from
-/// starting because release 0.2.0 does not read it.
+/// The warning for a flag's variable that is invalid, but does not keep the agent from starting.
 pub(crate) fn ignored(option: &Arg) -> Option<String> {
     let (name, long) = (option.get_env()?, option.get_long()?);
     let value = env::var_os(name).filter(|value| !value.is_empty())?;
-    let mut strict = RELEASED_FLAGS.split(' ').chain(SECURITY_FLAGS.split(' '));
+    let mut strict = STRICT_FLAGS.split(' ').chain(SECURITY_FLAGS.split(' '));
     if strict.any(|flag| flag == long) || is_given(&format!("--{long}")) {
         return None;
     }

@@ -46,7 +46,8 @@ impl Join {
         let add = |seeds| link.post_as::<Seeds>("/v1/seeds", &NewSeeds { seeds });
         let mut answer = add(self.seeds.clone())?;
         // Polling with the addresses avoids a DNS lookup for each request.
-        let addresses: Vec<_> = outcomes(&answer)
+        let addresses: Vec<_> = answer
+            .outcomes
             .iter()
             .map(|one| one.seed.to_string())
             .collect();
@@ -71,7 +72,7 @@ impl Join {
         } else {
             let seeds: Vec<_> = answer.seeds.iter().map(ToString::to_string).collect();
             report.text(&format!("seeds: {}", seeds.join(", ")))?;
-            for one in outcomes(&answer) {
+            for one in &answer.outcomes {
                 report.text(&line(one))?;
             }
         }
@@ -79,15 +80,12 @@ impl Join {
             let sentence = "no seed has answered, and the agent keeps trying: use --wait to make this an error";
             print_diagnostic("warning", sentence);
         }
-        match answer.outcomes {
-            _ if !self.wait || has(&answer, Joined) => Ok(()),
-            Some(_) => Err(Failure::Unmet(
-                "none of these seeds is a live peer: correct the cause, or raise --timeout".to_owned(),
-            )),
-            None => Err(Failure::Runtime(
-                "the seeds were added, but this agent is too old to report the outcome: use gossip wait --members 2".to_owned(),
-            )),
+        if self.wait && !has(&answer, Joined) {
+            let sentence =
+                "none of these seeds is a live peer: correct the cause, or raise --timeout";
+            return Err(Failure::Unmet(sentence.to_owned()));
         }
+        Ok(())
     }
 
     fn is_final(&self, answer: &Seeds, elapsed: Duration) -> bool {
@@ -102,7 +100,7 @@ impl Join {
 /// Called after new peers have appeared: a seed with several addresses can answer from another one,
 /// but the new peers may also be unrelated.
 fn mark_unconfirmed(answer: &mut Seeds) {
-    for one in answer.outcomes.iter_mut().flatten() {
+    for one in &mut answer.outcomes {
         let is_unexplained = one.silence.as_ref().is_some_and(|it| it.cause == "unknown");
         if one.outcome == Silent && is_unexplained {
             (one.outcome, one.silence) = (Unconfirmed, None);
@@ -110,12 +108,8 @@ fn mark_unconfirmed(answer: &mut Seeds) {
     }
 }
 
-fn outcomes(answer: &Seeds) -> &[AddedSeed] {
-    answer.outcomes.as_deref().unwrap_or_default()
-}
-
 fn has(answer: &Seeds, outcome: SeedOutcome) -> bool {
-    outcomes(answer).iter().any(|one| one.outcome == outcome)
+    answer.outcomes.iter().any(|one| one.outcome == outcome)
 }
 
 fn line(one: &AddedSeed) -> String {

@@ -118,7 +118,7 @@ impl Link {
         response: io::Result<(u16, String)>,
     ) -> Result<Received<T>, Failure> {
         let (status, json) = response.map_err(|e| self.broken(&e))?;
-        if status == 200 || status == 503 && serde_json::from_str::<ErrorBody>(&json).is_err() {
+        if status == 200 || (status == 503 && serde_json::from_str::<ErrorBody>(&json).is_err()) {
             return Received::parse(json).map_err(|e| self.broken(&e));
         }
         Err(self.failure(status, &json))
@@ -321,12 +321,11 @@ fn response_to(sent: io::Result<()>, stream: &mut Socket) -> io::Result<message:
 /// Converts an error response into a failure.
 pub(crate) fn refused(status: u16, refusal: &ErrorBody) -> Failure {
     let ErrorBody { error, remedy } = refusal;
-    // Released agents distinguish a missing route from a missing key only by their wording.
+    // A missing route and a missing key differ only in their wording.
     let unrouted = ["there is no GET /", "there is no POST /", "no route for "];
     let is_unrouted = status == 404 && unrouted.iter().any(|start| error.starts_with(start));
     let sentence = match remedy {
-        // Release 0.2.0 refuses the body of an import before it looks for the route.
-        _ if is_unrouted || error == "a body in chunks is not read" => {
+        _ if is_unrouted => {
             format!("the agent is older than this command ({error}): upgrade and restart it")
         }
         Some(remedy) => format!("{error}: {remedy}"),

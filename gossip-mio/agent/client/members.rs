@@ -155,7 +155,7 @@ impl Members {
         show(&self.client, self.watch, &titles, || {
             let mut found = link.get_as::<Vec<Listed>>(&target)?.value;
             found.retain(|one| filter.accepts(&one.member.snapshot));
-            self.check_estimates(&found)?;
+            self.check_estimates(&found);
             self.order(&mut found);
             let rows = found.iter().map(|one| self.row(&one.member)).collect();
             Ok((found.into_iter().map(|one| one.json).collect(), rows))
@@ -174,16 +174,9 @@ impl Members {
     }
 
     /// Reports the members whose position in the order of `--near` means nothing.
-    fn check_estimates(&self, members: &[Listed]) -> Result<(), Failure> {
+    fn check_estimates(&self, members: &[Listed]) {
         if self.near.is_none() {
-            return Ok(());
-        }
-        if members
-            .iter()
-            .any(|one| one.member.estimated_rtt_ms.is_none())
-        {
-            let sentence = "the agent's version has no RTT estimates: upgrade it";
-            return Err(Failure::Runtime(sentence.to_owned()));
+            return;
         }
         let members = members.iter().map(|one| &one.member);
         let up = members.filter(|one| one.snapshot.status == Status::Up);
@@ -193,7 +186,6 @@ impl Members {
             let warning = format!("no estimate for {lacking}: gossip rtt NAME says why");
             print_diagnostic("warning", &warning);
         }
-        Ok(())
     }
 
     fn order(&self, members: &mut [Listed]) {

@@ -46,7 +46,7 @@ impl Connections {
         };
         let found = link.post_as::<Reach>("/v1/reach", &request)?;
         // An agent that does not report its transport uses UDP.
-        let transport = status.transport.as_deref().unwrap_or_default();
+        let transport = status.transport.as_str();
         let transport = transport.parse().unwrap_or_default();
         let mut problems = problems(&found, protocol::needed_by(transport));
         problems.extend(silent(&status));
@@ -100,16 +100,8 @@ impl Connections {
 fn silent(status: &Status) -> Vec<String> {
     let seeds = status.silent_seeds.iter();
     let message = |one: &SeedProblem| {
-        let seed = &one.seed;
-        match (&one.reason, &one.remedy) {
-            (None, _) => format!(
-                "seed {seed} does not answer: check that its agent is running with the same --cluster and keys, and that UDP is allowed both ways"
-            ),
-            (Some(reason), None) => format!("seed {seed} does not answer: {reason}"),
-            (Some(reason), Some(remedy)) => {
-                format!("seed {seed} does not answer: {reason}. Next step: {remedy}")
-            }
-        }
+        let (seed, reason, remedy) = (&one.seed, &one.reason, &one.remedy);
+        format!("seed {seed} does not answer: {reason}. Next step: {remedy}")
     };
     let joins = status.standing == "joining";
     let joins =

@@ -9,7 +9,6 @@ use super::print::tone_of;
 use super::summary::{Summary, lasting, list, usage_tone};
 use crate::api::cluster::{self, Connections, FallbackPeer, SeedProblem, Usage};
 use crate::base::failure::Failure;
-use crate::base::version;
 use crate::client::options::ClientOptions;
 use crate::output::map::describe_stall;
 use crate::output::report::Tone::{Bad, Doubt, Plain};
@@ -71,8 +70,7 @@ fn agent(status: &cluster::Status, lines: &mut Summary) {
     lines.add("agent", tone_of(standing), message);
     let readiness = serde_json::from_value::<Readiness>(status.readiness.as_deref().into()).ok();
     lines.add_each("not ready", Bad, readiness.filter(|one| !one.is_ready()));
-    let version = version::of(status.version.as_deref(), status.transport.as_deref());
-    lines.add("version", Plain, version);
+    lines.add("version", Plain, &status.version);
     lines.add_each("sync", Bad, describe_stall(&status.missing_map_holders));
     let lag = status.lag.describe().or_else(|| status.lag.describe_wait());
     lines.add_each("map lag", Doubt, lag);
@@ -81,8 +79,7 @@ fn agent(status: &cluster::Status, lines: &mut Summary) {
 
 /// The transport with its connections, and the peers that have fallen back to TCP.
 fn transport(status: &cluster::Status, lines: &mut Summary) {
-    // A 0.2.0 agent does not report its transport.
-    let mut kind = status.transport.clone().unwrap_or_default();
+    let mut kind = status.transport.clone();
     if let Some(Connections { outbound, inbound }) = status.connections {
         kind += &format!("; {outbound} outbound and {inbound} inbound connections");
     }
@@ -216,21 +213,18 @@ fn join_problems(status: &cluster::Status, lines: &mut Summary) {
             (alike, rest) = rest.into_iter().partition(is_alike);
             let does = if alike.len() == 1 { "does" } else { "do" };
             let names = list(alike.iter().map(|it| it.seed.as_str()));
-            let message = match &one.reason {
-                Some(reason) => format!("{names} {does} not {verb}: {reason}"),
-                None => format!("{names} {does} not {verb}"),
-            };
-            problems.push(("seed", message, one.remedy.as_ref()));
+            let message = format!("{names} {does} not {verb}: {}", one.reason);
+            problems.push(("seed", message, &one.remedy));
         }
     }
     if let Some(one) = &status.address_unreachable {
-        problems.push(("no inbound", one.reason.clone(), Some(&one.remedy)));
+        problems.push(("no inbound", one.reason.clone(), &one.remedy));
     }
     let mut problems = problems.into_iter().peekable();
     while let Some((label, message, remedy)) = problems.next() {
         lines.add(label, Doubt, message);
         if problems.peek().is_none_or(|(.., next)| *next != remedy) {
-            lines.add_each("next step", Doubt, remedy);
+            lines.add("next step", Doubt, remedy);
         }
     }
 }

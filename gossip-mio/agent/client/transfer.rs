@@ -75,7 +75,7 @@ impl Export {
         copied
     }
 
-    /// Refuses or warns about an export that may lack keys. An agent of release 0.3.0 does not.
+    /// Refuses or warns about an export that may lack keys.
     fn check_completeness(&self, status: &Status) -> Result<(), Failure> {
         let (cause, remedy) = if status.map_synced == Some(false) {
             (
@@ -131,7 +131,7 @@ impl Import {
         if let Some(warning) = records.warning {
             print_diagnostic("warning", warning);
         }
-        // A dry run has its own route, because release 0.3.0 would ignore a parameter and write.
+        // A dry run has its own route, so that a lost parameter cannot turn it into a write.
         let target = match self.dry_run {
             true => "/v1/import/check",
             false => "/v1/import?progress",

@@ -30,7 +30,7 @@ use crate::services::diagnosis::rejected::Rejected;
 use crate::services::health::Health;
 use crate::services::peers::{PEER_QUERY_TIMEOUT, Question, Reply, millis};
 use crate::services::silence::{
-    Refusers, SilenceCause, UNREACHABLE_SITE_REMEDY, advertises_features, in_unreachable_sites,
+    Refusers, SilenceCause, UNREACHABLE_SITE_REMEDY, in_unreachable_sites,
 };
 
 /// How long to wait for all members to have the same member table.
@@ -318,12 +318,13 @@ fn check_answers(
 /// Groups the agents by version, oldest first. Embedded nodes report none.
 fn versions(own: &str, members: &[MemberSnapshot], replies: &[Reply]) -> Finding {
     let reports = replies.iter().map(|one| (one.from, Health::of(&one.body)));
-    let reported: BTreeMap<_, _> = reports.filter(|(_, it)| it.version.is_some()).collect();
+    let reported: BTreeMap<_, _> = reports
+        .filter_map(|(id, it)| Some((id, it.version?)))
+        .collect();
     let mut groups = BTreeMap::from([(env!("CARGO_PKG_VERSION"), vec![own])]);
     for member in members.iter().filter(|one| one.name != own) {
-        if let Some(health) = reported.get(&member.id) {
-            let version = version::of(health.version.as_deref(), health.transport.as_deref());
-            let group = groups.entry(version).or_default();
+        if let Some(version) = reported.get(&member.id) {
+            let group = groups.entry(version.as_str()).or_default();
             group.push(member.name.as_str());
         }
     }
@@ -350,12 +351,10 @@ fn check_capabilities(node: &Node) -> Finding {
             capability,
             Capability::Messages | Capability::QueryRefusals | Capability::BroadcastChannel
         );
-        is_fine &= node
-            .members_without(*capability)
-            .all(|one| is_optional && advertises_features(&one));
         let members = node.members_without(*capability).map(|one| one.name());
         let members: Vec<_> = members.collect();
         if !members.is_empty() {
+            is_fine &= is_optional;
             let members: Vec<_> = members.iter().map(|name| name.as_str()).collect();
             let entry = lacked.entry(names(&members));
             entry.or_default().push(capability.to_string());
@@ -568,12 +567,12 @@ mod tests {
         };
         let bodies = [
             Value::Null,
-            json!({ "version": own, "transport": "udp" }),
-            json!({ "version": "0.2.0", "transport": "udp" }),
-            json!({ "version": "0.2.0" }),
+            json!({ "version": own }),
+            json!({ "version": "90.10.0" }),
+            json!({ "version": "90.9.0" }),
         ];
         assert_eq!(found(&bodies[..2]), (true, own.to_owned()));
-        let mixed = format!("0.2.0 on m4; 0.3.0 on m3; {own} on m2, m5");
+        let mixed = format!("{own} on m2, m5; 90.9.0 on m4; 90.10.0 on m3");
         assert_eq!(found(&bodies), (false, mixed));
     }
 

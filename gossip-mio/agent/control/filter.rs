@@ -55,7 +55,7 @@ impl MemberFilter {
                     let (key, glob) = pair.ok_or_else(|| wrong(remedy))?;
                     filter.attributes.push((key.to_owned(), glob.to_owned()));
                 }
-                // Clients of 0.2.0 may send parameters of their own, such as cache busters.
+                // Clients may send parameters of their own, such as cache busters.
                 _ => {}
             }
         }

@@ -43,7 +43,7 @@ impl Control {
             if KeyReport::deserialize(body).is_ok_and(|report| report.consent == Consent::Given) {
                 listing.accept_changes.push(name.clone());
             }
-            // Embedded nodes and agents of 0.2.0 report only their keys.
+            // Embedded nodes report only their keys.
             let Ok(held) = HeldKeys::deserialize(body) else {
                 match self.peers.silence(member.id) {
                     Some(SilenceCause::Unsupported) => listing.unsupported.push(name.clone()),

@@ -56,7 +56,7 @@ impl Control {
     pub(super) fn map(&self, request: &Request) -> Vec<Timed<MapEntry>> {
         let limit = match request.parameter("limit").map(str::parse) {
             Some(Ok(limit @ 1..=MAX_PAGE_KEYS)) => limit,
-            // Release 0.2.0 ignores the parameter, so no value of it may be an error.
+            // A page may have any length, so an unusable limit is no error.
             _ => MAX_PAGE_KEYS,
         };
         let prefix = request.parameter("prefix").unwrap_or_default();

@@ -129,9 +129,7 @@ impl Control {
             // By now, this agent has received the pings of every member that can reach it.
             reports.insert(own, self.peers.unreached().map_err(refused)?);
         }
-        let mut cuts = cuts(&reports);
-        // Older agents report every member that does not answer.
-        cuts.retain(|cut| self.peers.silence_between(cut.from, cut.to).is_none());
+        let cuts = cuts(&reports);
         let is_bridged = self.handle.read(|node| {
             let sites: HashSet<_> = node
                 .members()

@@ -135,9 +135,7 @@ impl From<CommandError> for Refusal {
             } => {
                 let problem = format!("member {name} does not support {capability}");
                 let remedy = CommandError::capability_remedy(capability, others);
-                let mut refusal = Self::with_remedy(status, problem, remedy);
-                refusal.missing_capability = Some(capability);
-                return refusal;
+                return Self::with_remedy(status, problem, remedy);
             }
             CommandError::MemberAlive(_) => {
                 "this member is not down: if it has stopped, wait until gossip members shows it as down; if it is running, use gossip forget --expel".to_owned()
@@ -173,7 +171,7 @@ fn unrouted(request: &Request) -> Refusal {
 impl Control {
     pub(crate) fn answer(&self, request: &Request) -> Answer {
         let routed = fields::check(request).and_then(|ignored| Ok((self.route(request)?, ignored)));
-        let (mut answer, names) = match routed.inspect_err(|it| self.on_refusal(it)) {
+        let (mut answer, names) = match routed {
             Ok((answer, ignored)) if ignored.is_empty() => return answer,
             Ok((answer, ignored)) => (answer, json_line(&ignored)),
             Err(refusal) => return refusal.into(),
@@ -194,13 +192,6 @@ impl Control {
             );
         }
         answer
-    }
-
-    /// Passes the cause of a refused request to the health conditions.
-    pub(crate) fn on_refusal(&self, refusal: &Refusal) {
-        if let Some(capability) = refusal.missing_capability {
-            self.diagnosis.on_missing_capability(capability);
-        }
     }
 
     /// Whether the agent is synced, if the request reads data that is incomplete until then.

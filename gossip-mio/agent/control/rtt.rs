@@ -25,7 +25,6 @@ const ENABLE_COORDINATES: &str =
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cause {
     Disabled,
-    Outdated,
     Gone(Status),
     /// It does not answer, or is not an agent.
     Unknown,
@@ -126,7 +125,6 @@ fn cause(status: Status, health: &Value) -> Cause {
         (Status::Down | Status::Left | Status::Leaving, _) => Cause::Gone(status),
         (_, Some(true)) => Cause::Measuring,
         (_, Some(false)) => Cause::Disabled,
-        (_, None) if health.get("version").is_some() => Cause::Outdated,
         (_, None) => Cause::Unknown,
     }
 }
@@ -145,10 +143,6 @@ fn refusal(causes: &[(&str, Cause)]) -> Refusal {
             Cause::Disabled => (
                 format!("coordinates are off on {names}"),
                 format!("restart {names} {ENABLE_COORDINATES}"),
-            ),
-            Cause::Outdated => (
-                format!("the agent version on {names} has no coordinates"),
-                format!("upgrade it, and start it {ENABLE_COORDINATES}"),
             ),
             Cause::Gone(status) => (
                 format!("{missing} ({status})"),
@@ -195,7 +189,6 @@ mod tests {
         for (status, health, code, words) in [
             (Status::Up, on, 503, "not ready yet"),
             (Status::Up, off, 409, "restart b with --coordinates"),
-            (Status::Up, json!({ "version": "0.2.0" }), 409, "upgrade it"),
             (Status::Up, Value::Null, 409, "Config::coordinates"),
             (Status::Down, Value::Null, 409, "b (down)"),
         ] {

@@ -31,8 +31,8 @@ impl Control {
         })?;
         Ok(Timed::now(Seeds {
             seeds,
-            peers: Some(live.saturating_sub(1)),
-            outcomes: Some(added.into_iter().map(|seed| self.outcome(seed)).collect()),
+            peers: live.saturating_sub(1),
+            outcomes: added.into_iter().map(|seed| self.outcome(seed)).collect(),
         }))
     }
 

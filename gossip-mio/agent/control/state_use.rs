@@ -23,7 +23,7 @@ const REUSE_FACTOR: u32 = 100;
 /// Bounds the reuse if the process was paused during a measurement.
 const MAX_REUSE: Duration = Duration::from_secs(30);
 
-/// How often one generation of an owner is asked for its limit. Older nodes never report it.
+/// How often one generation of an owner is asked for its limit. Not every node reports it.
 const MAX_LIMIT_QUERIES: u8 = 3;
 
 /// The number of largest owners that a read asks. Asking all would be quadratic in a fleet whose

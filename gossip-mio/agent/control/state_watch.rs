@@ -142,7 +142,7 @@ pub(crate) struct StateLines {
 }
 
 impl Control {
-    /// A line that changes nothing. Released clients expect an owner in it.
+    /// A line that changes nothing. Like every change, it has an owner.
     pub(crate) fn empty_state_line(&self) -> Vec<u8> {
         let line: WatchLine = WatchLine {
             owner: self
@@ -155,7 +155,7 @@ impl Control {
     }
 
     pub(super) fn watch_state(&self, request: &Request) -> Result<StateLines, Refusal> {
-        // Clients of release 0.4.0 expect an owner in every line.
+        // The marker has no owner, so only a client that expects it gets it.
         let marker = match request.flag("marker")? {
             true => Marker::AwaitingSync,
             false => Marker::Done,

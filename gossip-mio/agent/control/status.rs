@@ -43,13 +43,13 @@ impl Control {
         let unresolved = |(seed, reason)| SeedProblem {
             seed,
             cause: None,
-            reason: Some(reason),
-            remedy: Some(UNRESOLVED_REMEDY.to_owned()),
+            reason,
+            remedy: UNRESOLVED_REMEDY.to_owned(),
         };
         let missing = |Entry { name, address, .. }| Missing { name, address };
         Timed::now(Status {
             name: self.config.name.clone(),
-            version: Some(env!("CARGO_PKG_VERSION").to_owned()),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
             http: self.http,
             uptime_s: self.started.elapsed().as_secs(),
             cluster: settings.cluster.clone(),
@@ -147,7 +147,7 @@ impl Control {
     fn add_transport(&self, status: &mut Status) {
         let stats = self.handle.transport_stats();
         let peers = fallback::identify(&self.handle, &stats.fallback_peers);
-        status.transport = Some(variant_name(self.config.transport));
+        status.transport = variant_name(self.config.transport);
         status.fallback_peers = peers.len();
         let peers = peers.into_iter().map(|peer| FallbackPeer {
             address: peer.address,
@@ -181,8 +181,8 @@ impl Control {
         let silent = silent.iter().map(|one| SeedProblem {
             seed: one.seed.to_string(),
             cause: Some(one.code().to_owned()),
-            reason: Some(one.reason()),
-            remedy: Some(one.remedy()),
+            reason: one.reason(),
+            remedy: one.remedy(),
         });
         status.silent_seeds = silent.collect();
         // Rejected datagrams cannot explain a failed join once the node has peers.

@@ -160,17 +160,12 @@ impl Control {
 
 /// The capabilities that a member would need an upgrade for.
 pub(super) fn lacked_by(node: &Node, id: NodeId) -> Vec<String> {
-    let lacks = |capability: &Capability| {
-        // A member that has left still counts for the map, because it may only be rebooting.
-        let of_map = matches!(
-            capability,
-            Capability::LargeWrites | Capability::Batches | Capability::MemberState
-        );
-        let member = node
-            .member(id)
-            .filter(|one| of_map || one.status() != Status::Left);
-        member.is_some_and(|one| one.lacks(*capability))
+    let Some(member) = node.member(id).filter(|one| one.status() != Status::Left) else {
+        return Vec::new();
     };
-    let lacked = Capability::ALL.iter().copied().filter(lacks);
+    let lacked = Capability::ALL
+        .iter()
+        .copied()
+        .filter(|it| member.lacks(*it));
     lacked.map(variant_name).collect()
 }

@@ -189,9 +189,8 @@ fn live(
     watch_state_directory(&services)?;
     if options.stdin {
         let handle = handle.clone();
-        let diagnosis = Arc::clone(&services.diagnosis);
         detach("stdin", move || {
-            lines::run_stdin_commands(&handle, &diagnosis, &event_log)
+            lines::run_stdin_commands(&handle, &event_log)
         })?;
     }
     signals.serve(Arc::clone(&services.reload), Arc::clone(server.control()))?;

@@ -11,7 +11,6 @@ use crate::base::parse;
 use crate::base::stream::{InputLine, LineReader};
 use crate::output::report::{Line, print_diagnostic};
 use crate::output::{log, map};
-use crate::services::diagnosis::Diagnosis;
 
 /// The help text that lists the commands.
 pub(crate) const STDIN_HELP: &str = "\
@@ -125,7 +124,7 @@ fn named(text: &str, usage: &str) -> Result<Key, LineError> {
 const MAX_LINE_BYTES: usize = 128 * 1024;
 
 /// Executes the commands on standard input until it is closed.
-pub(super) fn run_stdin_commands(handle: &Handle, diagnosis: &Diagnosis, events: &EventLog) {
+pub(super) fn run_stdin_commands(handle: &Handle, events: &EventLog) {
     let mut input = LineReader::new(io::stdin().lock(), MAX_LINE_BYTES);
     loop {
         let line = match input.read() {
@@ -154,11 +153,7 @@ pub(super) fn run_stdin_commands(handle: &Handle, diagnosis: &Diagnosis, events:
         }
         let done = LineCommand::by(line).and_then(|asked| asked.act(handle, events));
         if let Err(error) = done {
-            let cause = error.downcast_ref::<CommandError>();
-            if let Some(CommandError::MissingCapability { capability, .. }) = cause {
-                diagnosis.on_missing_capability(*capability);
-            }
-            let remedy = match cause {
+            let remedy = match error.downcast_ref::<CommandError>() {
                 Some(CommandError::Unresolved { siblings }) => format!(
                     "this key has {siblings} concurrent values: print them with get KEY, replace them with resolve KEY=VALUE"
                 ),

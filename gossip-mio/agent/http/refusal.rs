@@ -1,7 +1,5 @@
 //! Error responses.
 
-use gossip_mio::gossip_core::Capability;
-
 use crate::api::{ErrorBody, Timed};
 
 /// An error response.
@@ -10,8 +8,6 @@ pub(crate) struct Refusal {
     pub(crate) status: u16,
     error: String,
     remedy: Option<String>,
-    /// What a member lacks, if that is the cause.
-    pub(crate) missing_capability: Option<Capability>,
 }
 
 impl Refusal {
@@ -38,7 +34,6 @@ impl Refusal {
             status,
             error,
             remedy,
-            missing_capability: None,
         }
     }
 

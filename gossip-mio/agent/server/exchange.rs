@@ -309,9 +309,6 @@ impl Service {
         {
             Ok(plan) => plan,
             Err(refusal) => {
-                if mode == ImportMode::Write {
-                    self.control.on_refusal(&refusal);
-                }
                 // The client reads the response only after it has sent everything.
                 let is_complete = body.discard()?;
                 let refusal = body.failure.unwrap_or(refusal);
@@ -328,7 +325,6 @@ impl Service {
         }
         if head.request.parameter("progress").is_none() {
             let result = self.control.import(plan, |_| {});
-            let result = result.inspect_err(|it| self.control.on_refusal(it));
             let response = result.map_or_else(Response::from, |value| Response::json(200, &value));
             return Ok(Reply::Whole(response));
         }
@@ -340,7 +336,6 @@ impl Service {
                 written = connection.write_part(delimiter, &json_line(&progress));
             }
         });
-        let result = result.inspect_err(|it| self.control.on_refusal(it));
         written?;
         let last = result.map_or_else(|refusal| json_line(&refusal.body()), |it| json_line(&it));
         connection.write_part(delimiter, &last)?;

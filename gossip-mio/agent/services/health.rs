@@ -4,7 +4,7 @@ use gossip_mio::gossip_core::{Node, NodeId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The answer to `Question::Health`. Older agents omit fields.
+/// The answer to `Question::Health`. Embedded nodes omit most fields.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Health {

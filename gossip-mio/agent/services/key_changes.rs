@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::storage::keys::{Change, Consent, Keyring};
 
-/// A member's keys, and its readiness to change them. Agents of 0.2.0 send only `keys`.
+/// A member's keys, and its readiness to change them.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct KeyReport {
     /// The fingerprints, primary key first.

@@ -332,16 +332,11 @@ impl Peers {
 
     /// Why a member did not answer this agent's last query, unless that is a fault.
     pub(crate) fn silence(&self, id: NodeId) -> Option<SilenceCause> {
-        self.silence_between(self.handle.read(Node::id), id)
+        self.handle.read(|node| self.refusers.silence(node, id))
     }
 
     pub(crate) const fn refusers(&self) -> &Refusers {
         &self.refusers
-    }
-
-    pub(crate) fn silence_between(&self, from: NodeId, to: NodeId) -> Option<SilenceCause> {
-        self.handle
-            .read(|node| self.refusers.silence(node, from, to))
     }
 
     /// Handles an event. Returns whether it belonged to a query between agents.

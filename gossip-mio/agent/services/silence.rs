@@ -29,11 +29,12 @@ impl SilenceCause {
     pub(crate) fn between(node: &Node, from: NodeId, to: NodeId) -> Option<Self> {
         let ends = [node.member(from)?, node.member(to)?];
         let [from, to] = &ends;
-        let lacks_queries =
-            |one| advertises_features(one) && !one.has_capability(Capability::QueryRefusals);
         if ends.iter().any(|one| one.status() != Status::Up) {
             None
-        } else if ends.iter().any(lacks_queries) {
+        } else if ends
+            .iter()
+            .any(|one| !one.has_capability(Capability::QueryRefusals))
+        {
             Some(Self::Unsupported)
         } else {
             let is_remote = from.datacenter() != to.datacenter();
@@ -70,12 +71,6 @@ pub(crate) fn in_unreachable_sites(node: &Node) -> HashSet<NodeId> {
         .collect()
 }
 
-/// Whether a member's capabilities show its cargo features. Every release since 0.3.0 has batches
-/// or declares that it has no map.
-pub(crate) fn advertises_features(member: &Member<'_>) -> bool {
-    !member.lacks(Capability::Batches)
-}
-
 /// Queries `targets`, and repeats the query to the members that `ask` returns beside its replies.
 pub(crate) fn retry_refused<T>(
     targets: Targets,
@@ -97,12 +92,12 @@ pub(crate) fn retry_refused<T>(
 /// How one generation of a member has responded to queries.
 #[derive(Clone, Copy, Debug, Default)]
 struct Responses {
-    /// Whether it has answered any query, or its release does so by default.
+    /// Whether it has answered any query, or its build does so by default.
     can_answer: bool,
     refused_last: bool,
 }
 
-/// Distinguishes members that refuse every query, as embedded nodes before 0.6.0 do, from those
+/// Distinguishes members that refuse every query, as a device without the map may, from those
 /// that refuse one because they are overloaded.
 #[derive(Debug, Default)]
 pub(crate) struct Refusers(Mutex<HashMap<(NodeId, Generation), Responses>>);
@@ -146,16 +141,13 @@ impl Refusers {
         self.refusal(node, id).is_some()
     }
 
-    /// Like [`SilenceCause::between`], but also considers refusals.
-    pub(crate) fn silence(&self, node: &Node, from: NodeId, to: NodeId) -> Option<SilenceCause> {
-        let refusals = [from, to].map(|id| self.refusal(node, id));
-        match refusals {
-            _ if refusals.iter().flatten().any(|it| !it.can_answer) => {
-                Some(SilenceCause::Unsupported)
-            }
+    /// Like [`SilenceCause::between`] for a query of this node, but also considers refusals.
+    pub(crate) fn silence(&self, node: &Node, id: NodeId) -> Option<SilenceCause> {
+        match self.refusal(node, id) {
             // The refusal has arrived, so bridges are not the cause.
-            [_, Some(_)] if from == node.id() => None,
-            _ => SilenceCause::between(node, from, to),
+            Some(known) if known.can_answer => None,
+            Some(_) => Some(SilenceCause::Unsupported),
+            None => SilenceCause::between(node, node.id(), id),
         }
     }
 }
@@ -202,19 +194,19 @@ pub(crate) mod tests {
         let (node, peer) = node_with_peer();
         let refusers = Refusers::default();
         refusers.update(&node, [].into_iter(), &[peer], &[peer]);
-        assert_eq!(refusers.silence(&node, node.id(), peer), None);
-        // As for a member of an earlier release.
+        assert_eq!(refusers.silence(&node, peer), None);
+        // As for a member without the map.
         for known in refusers.0.lock().unwrap().values_mut() {
             known.can_answer = false;
         }
         assert_eq!(
-            refusers.silence(&node, node.id(), peer),
+            refusers.silence(&node, peer),
             Some(SilenceCause::Unsupported)
         );
         refusers.update(&node, [peer].into_iter(), &[], &[]);
         assert!(!refusers.has_refused(&node, peer));
         refusers.update(&node, [].into_iter(), &[peer], &[peer]);
-        assert_eq!(refusers.silence(&node, node.id(), peer), None);
+        assert_eq!(refusers.silence(&node, peer), None);
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Variables that are named after config keys, such as `GOSSIP_PROTOCOL_MAX_MAP`, and warnings
 //! about variables that have no effect.
 //!
-//! Release 0.2.0 ignores these variables, so an unusable one is skipped with a warning, unless it
-//! is a security setting.
+//! Another program may use the same name, so an unusable variable is skipped with a warning, unless
+//! it is a security setting.
 
 use std::collections::BTreeSet;
 use std::env;

@@ -39,7 +39,7 @@ pub(super) fn is_mandatory(key: &str) -> bool {
 }
 
 /// Fails if the files set an encryption level, and the key may have been lost with an empty source.
-/// A level alone is only a warning, because `config print` of release 0.2.0 always writes one.
+/// A level alone is only a warning, because nothing then suggests that a key is missing.
 pub(super) fn check_empty_sources(sources: &Sources, settings: &Settings) -> Result<(), Failure> {
     match (sources.empty.first(), Protection::Encryption.risk(settings)) {
         (Some(path), Some(risk)) if settings.encryption.level.is_some() => {

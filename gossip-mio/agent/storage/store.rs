@@ -133,8 +133,7 @@ pub(crate) fn close_error(error: &CloseError, file: &Path) -> String {
              back and run {check}; then start the agent, which fetches what its peers hold"
         ),
         CloseError::Checkpoint(_) => format!(
-            "{error}; the journal keeps every acknowledged write, but releases before 0.10.0 \
-             cannot read it: fix the disk, start and stop the agent, and run {check}"
+            "{error}; the journal keeps every acknowledged write: fix the disk, and run {check}"
         ),
         _ => format!(
             "{error}; fix the disk, run {check}, and start the agent, which fetches what its \
@@ -216,8 +215,8 @@ pub(crate) struct Options {
 enum What {
     /// Verify a store, and print its owner and a summary of its contents
     ///
-    /// The second line says whether a release before 0.10.0 can open the store after a rollback.
-    /// It cannot while the journal is open, which is `open_journal` in JSON.
+    /// The second line says whether the journal is open, which is `open_journal` in JSON. A crash
+    /// leaves it open, and loses no acknowledged write.
     Check {
         /// The store file: DIR/NAME.redb
         file: PathBuf,
@@ -305,10 +304,9 @@ fn check(file: &Path, format: Format) -> Result<String, Failure> {
         return Ok(summary.to_string());
     }
     let journal = if has_open_journal {
-        "open, so releases before 0.10.0 refuse this store; before such a rollback, start the \
-         agent and stop it cleanly"
+        "open, because the store was not closed; the agent recovers it at its next start"
     } else {
-        "closed, so it does not prevent a rollback to a release before 0.10.0"
+        "closed"
     };
     Ok(format!(
         "sound: node {name} of cluster {cluster:?}, {attributes} attributes, {keys} keys of the \

@@ -75,10 +75,10 @@ fn every_form_of_a_key_file_gives_the_same_key() {
 fn every_form_of_a_token_file_gives_the_same_token() {
     let folder = tempfile::tempdir().unwrap();
     let files = variants("s3cret").into_iter().map(|file| (file, "s3cret"));
-    // Release 0.2.0 accepts these.
-    let released = ["#s3cret", "s3cret # too", "\u{feff}s3cret"];
-    let released = released.map(|token| (format!("{token}\n").into_bytes(), token));
-    for (contents, token) in files.chain(released) {
+    // A file of one line is the token, whatever it contains.
+    let literal = ["#s3cret", "s3cret # too", "\u{feff}s3cret"];
+    let literal = literal.map(|token| (format!("{token}\n").into_bytes(), token));
+    for (contents, token) in files.chain(literal) {
         let file = write(&folder, "token", contents);
         let (_a, address) = readable("a", &["--http-token-file", &file]);
         for (sent, status) in [(token, " 200 "), ("# ours", " 401 "), ("", " 401 ")] {

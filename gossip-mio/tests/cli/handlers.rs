@@ -413,7 +413,7 @@ fn one_rule_follows_a_member_in_order_with_its_address_and_attributes() {
     assert_eq!(kinds[kinds.len() - 2..], ["member_down", "member_removed"]);
 }
 
-/// The pool recipe of release 0.6.0, which must keep working.
+/// The events on which a rule without `members` must list a pool again.
 pub(crate) const SIX_EVENTS: &str =
     "event = ['member_up', 'member_down', 'member_left', 'attribute_changed', 'ready', 'lagged']";
 pub(crate) const LIST_POOL: &str = "members --status alive --role web --json";

@@ -583,7 +583,7 @@ fn a_stream_that_ends_after_a_space_ends_with_json() {
 
 #[test]
 #[ignore = "long"]
-fn the_marker_of_since_is_neither_counted_nor_sent_to_released_commands() {
+fn the_marker_of_since_is_not_counted() {
     let a = Agent::start("a", &[]);
     let mut client = unix(&a);
     for n in 0..1100 {
@@ -599,14 +599,5 @@ fn the_marker_of_since_is_neither_counted_nor_sent_to_released_commands() {
     assert!(
         printed.contains("lagged") && printed.lines().count() == 2,
         "{printed}"
-    );
-    let mut released = unix(&a);
-    released
-        .send("GET /v1/events?since=1h HTTP/1.1\r\nConnection: close\r\n\r\n")
-        .head();
-    let first = released.0.lines().next().unwrap().unwrap();
-    assert!(
-        first.starts_with('{') && !first.contains("no longer kept"),
-        "{first}"
     );
 }

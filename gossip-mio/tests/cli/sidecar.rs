@@ -162,7 +162,7 @@ fn a_ttl_that_cannot_be_honoured_is_refused() {
 fn redundant_fields_are_accepted() {
     let a = ready("a", &[]);
     for (route, body) in [
-        ("/v1/delete_prefix", r#"{"prefix":"p","all":0}"#),
+        ("/v1/delete_prefix", r#"{"prefix":"p","all":false}"#),
         (
             "/v1/put",
             r#"{"key":"k","value":"v","expires_ms":1,"ttl_s":30}"#,

@@ -316,7 +316,7 @@ fn store_commands_work_only_while_the_agent_is_stopped() {
 }
 
 #[test]
-fn store_check_says_whether_earlier_releases_can_open_the_store() {
+fn store_check_says_whether_the_journal_is_open() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("n18.redb");
     let check = ["store", "check", file.to_str().unwrap()];
@@ -331,8 +331,8 @@ fn store_check_says_whether_earlier_releases_can_open_the_store() {
         let checked = output(&check);
         let text = stdout(&checked);
         assert!(checked.status.success() && text.starts_with("sound: "));
-        let is_refused = text.contains("releases before 0.10.0 refuse");
-        assert_eq!(is_refused, is_killed, "{text}");
+        let is_open = text.contains("journal: open");
+        assert_eq!(is_open, is_killed, "{text}");
 
         let text = stdout(&output(&[&check[..], &["--json"]].concat()));
         let expected = json!({

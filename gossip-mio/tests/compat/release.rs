@@ -44,7 +44,7 @@ impl Release {
         self.numbers() >= vec![major, minor]
     }
 
-    /// As text, 0.10.0 would sort before 0.9.0.
+    /// As text, 1.10.0 would sort before 1.9.0.
     fn numbers(&self) -> Vec<u32> {
         let parts = self.version.split('.');
         parts.map(|it| it.parse().unwrap()).collect()

@@ -53,7 +53,8 @@ impl Control {
         }
     }
 
-    /// Writes a key of the member state. It retries, because a ready agent of 0.4.0 can refuse.
+    /// Writes a key of the member state. It retries, because an agent of 0.11.0 refuses a large
+    /// value until it has joined.
     pub(crate) fn put_member_state(&self, key: &str, value: &str) {
         let put = json!({ "operation": "put", "key": key, "value": value });
         let body = json!({ "operations": [put] }).to_string();

@@ -24,7 +24,7 @@ impl Agent {
         let mut command = host.command(program);
         command.args(["agent", "--json"]);
         command.env("GOSSIP_INTERVAL", "200ms");
-        // Filler values have to load the links. Releases before 0.6.0 skip this variable.
+        // Filler values have to load the links.
         command.env("GOSSIP_COMPRESSION", "off");
         command.args(flags.split_whitespace());
         command.env("GOSSIP_NAME", name);

@@ -140,7 +140,7 @@ impl Fleet {
     }
 
     /// Waits until the newest pod is ready, while the others keep writing. It must then have every
-    /// confirmed write, and accept a value that needs a capability.
+    /// confirmed write, and accept a large value.
     fn await_newcomer(&mut self) {
         let (newcomer, others) = self.pods.split_last().unwrap();
         until(&format!("{} is ready", newcomer.name), || {

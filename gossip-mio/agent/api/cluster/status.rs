@@ -15,7 +15,7 @@ use crate::output::map::MAX_MAP_LAG;
 #[serde(default)]
 pub(crate) struct Status {
     pub(crate) name: String,
-    pub(crate) version: Option<String>,
+    pub(crate) version: String,
     pub(crate) id: Option<NodeId>,
     pub(crate) standing: String,
     pub(crate) address: Option<SocketAddr>,
@@ -36,7 +36,7 @@ pub(crate) struct Status {
     pub(crate) outdated: Vec<Outdated>,
     #[serde(flatten)]
     pub(crate) lag: Lag,
-    pub(crate) transport: Option<String>,
+    pub(crate) transport: String,
     pub(crate) fallback_peers: usize,
     pub(crate) fallback: Vec<FallbackPeer>,
     pub(crate) connections: Option<Connections>,
@@ -146,9 +146,8 @@ pub(crate) struct SeedProblem {
     pub(crate) seed: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cause: Option<String>,
-    /// A 0.2.0 agent gives no reason if it cannot be sure.
-    pub(crate) reason: Option<String>,
-    pub(crate) remedy: Option<String>,
+    pub(crate) reason: String,
+    pub(crate) remedy: String,
 }
 
 /// A fault and its remedy.
@@ -237,8 +236,6 @@ mod tests {
             lagging(12_000).unwrap(),
             "12 s behind, received 300 kB from a in 9 s"
         );
-        // An older agent reports neither field.
-        assert_eq!(describe(&json!({})), None);
     }
 
     #[test]

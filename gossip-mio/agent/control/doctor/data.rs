@@ -41,7 +41,7 @@ impl Control {
 }
 
 /// Checks that a map with keys is stored. `others` says whether each other member has a store, if
-/// it reported that: embedded nodes, older agents and members that are down do not.
+/// it reported that: embedded nodes and members that are down do not.
 fn persistence(keys: u64, is_stored_here: bool, others: &[(&str, Option<bool>)]) -> Finding {
     let with = |answer: Option<bool>| {
         let those = others.iter().filter(|(_, stores)| *stores == answer);

@@ -21,7 +21,7 @@ impl Control {
     pub(super) fn check_same_settings(&self, replies: &[Reply]) -> Finding {
         let ours = shared_settings::current(shared_settings::of(&self.config.node), &self.handle);
         let describe = |(id, name): &(NodeId, Name)| {
-            // Embedded nodes and older agents report no settings.
+            // Embedded nodes report no settings.
             let reply = replies.iter().find(|reply| reply.from == *id);
             let theirs = reply.and_then(|reply| Health::of(&reply.body).settings);
             let found = theirs.map(|theirs| shared_settings::differences(&ours, &theirs));

@@ -299,7 +299,7 @@ fn ticket_for(step: &Step<String>, answer: Option<&Value>, live: u64) -> Result<
         );
     }
     let report = report(answer.ok_or(NO_ANSWER)?);
-    let report = report.ok_or("an older release or not an agent; upgrade it")?;
+    let report = report.ok_or("not an agent; change the keys on every node")?;
     match report.consent {
         Consent::Given => {}
         Consent::Withheld => return Err("not opted in; restart it with --accept-key-changes"),
@@ -325,14 +325,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_with_another_view_or_release_prevents_a_step() {
+    fn a_member_with_another_view_or_no_report_prevents_a_step() {
         let answer = json!({ "keys": ["k"], "consent": "given", "ticket": 7, "live": 1 });
         let step = Step::Use("k".to_owned());
         assert_eq!(ticket_for(&step, Some(&answer), 1), Ok(7));
         let cause = |answer, live| ticket_for(&step, answer, live).unwrap_err();
         assert!(cause(Some(&answer), 2).contains("other live members"));
-        // Agents of 0.2.0 answer unknown questions with an empty payload.
-        assert!(cause(Some(&Value::Null), 1).contains("older release"));
+        assert!(cause(Some(&Value::Null), 1).contains("not an agent"));
         assert_eq!(cause(None, 1), NO_ANSWER);
     }
 

@@ -87,13 +87,6 @@ impl Service {
             connection.write(&mem::take(chunks))?;
             connection.slot.enter(Phase::Working)
         };
-        // Released commands would count the marker of `since` towards --count.
-        let lacks = |name| head.request.parameter(name).is_none();
-        if self.is_command(head) && lacks("after") && lacks("marker") {
-            wanted
-                .notices
-                .retain(|notice| notice.get("event").is_none_or(|kind| kind != "lagged"));
-        }
         for notice in &wanted.notices {
             write_json_line(connection, delimiter, notice)?;
         }

@@ -512,18 +512,6 @@ fn a_minority_ends_once_more_members_are_up_than_before_it() {
     }
 }
 
-/// Earlier releases keep a list closed if any saved survivor matches it.
-#[test]
-fn no_lost_member_is_saved_as_a_survivor() {
-    let mut history = History::with_backends(2, 6);
-    history.run(Step::Cut((4..8).collect()));
-    history.run(Step::Leave(3));
-    history.run(Step::Crash([2].into()));
-    let saved = json!(history.judge.to_save());
-    let survivors = saved["losses"][0]["survivors"].as_array().unwrap();
-    assert_eq!(survivors.len(), 2, "{survivors:?}");
-}
-
 #[test]
 fn a_stall_does_not_bring_back_a_backend_that_has_just_crashed() {
     let mut history = History::with_backends(1, 3);

@@ -474,9 +474,6 @@ impl Losses {
             }
         }
         set.lost.retain(|_, it| it.is_kept());
-        // Releases up to 0.9.0 take every entry for a survivor of the latest loss.
-        let last_lost = set.survivors.iter().rposition(was_lost);
-        set.survivors.drain(..last_lost.map_or(0, |it| it + 1));
         (!set.lost.is_empty()).then_some(set)
     }
 

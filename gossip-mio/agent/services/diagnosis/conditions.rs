@@ -4,12 +4,11 @@
 //! disk or the network.
 
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use gossip_mio::gossip_core::host::Storage;
 use gossip_mio::gossip_core::{Capability, Config, Name, Node, NodeId, Status};
 
-use super::refused_writes::{RefusedWrites, is_missing};
 use super::{Diagnosis, lock};
 use crate::output::map::MAX_MAP_LAG;
 use crate::output::table::span;
@@ -72,8 +71,8 @@ impl Condition {
     const OUTDATED_MEMBER: Self = Self {
         name: "outdated_member",
         check: "capabilities",
-        summary: "an outdated member blocks writes",
-        remedy: "upgrade the member that the write's error names, or run gossip forget if it is gone",
+        summary: "a member runs a release that is too old",
+        remedy: "upgrade the member that gossip status names, or run gossip forget if it is gone",
     };
     pub(crate) const CLOCK: Self = Self {
         name: "clock",
@@ -198,13 +197,19 @@ pub(crate) fn mismatched_members(node: &Node) -> Vec<(NodeId, Name)> {
     others.map(|one| (one.id(), one.name())).collect()
 }
 
+/// Whether a member that has not left runs a release that is too old. Only such a release has the
+/// map without batches.
+fn has_outdated_member(node: &Node) -> bool {
+    node.members_without(Capability::Batches)
+        .any(|one| one.status() != Status::Left)
+}
+
 /// The evidence for the conditions that the node does not track itself.
 #[derive(Debug, Default)]
 pub(super) struct Observations {
     handlers: Weak<Handlers>,
     /// The latest batch at the time when a wait for the disk last timed out.
     late_batch: Option<(Weak<dyn Storage>, u64)>,
-    refused_writes: RefusedWrites,
 }
 
 impl Diagnosis {
@@ -222,13 +227,6 @@ impl Diagnosis {
         lock(&self.observations).late_batch = late;
     }
 
-    /// Records that a write was refused because a member lacks this capability.
-    pub(crate) fn on_missing_capability(&self, capability: Capability) {
-        lock(&self.observations)
-            .refused_writes
-            .record(Instant::now(), capability);
-    }
-
     /// The conditions that hold now.
     pub(crate) fn conditions(&self) -> Vec<Condition> {
         let faults = self.handle.faults();
@@ -239,7 +237,10 @@ impl Diagnosis {
                 Condition::STORE_STALLED,
                 !has_failed && self.is_store_late(),
             ),
-            (Condition::OUTDATED_MEMBER, self.has_blocked_writes()),
+            (
+                Condition::OUTDATED_MEMBER,
+                self.handle.read(has_outdated_member),
+            ),
             (Condition::HANDLERS, !self.failing_rules().is_empty()),
             (Condition::CUT_OFF, self.cut_off.notice().is_some()),
             (Condition::ADDRESS, self.unreachable().is_some()),
@@ -283,13 +284,6 @@ impl Diagnosis {
     fn failing_rules(&self) -> Vec<FailingRule> {
         let handlers = lock(&self.observations).handlers.upgrade();
         handlers.map(|all| all.failing()).unwrap_or_default()
-    }
-
-    fn has_blocked_writes(&self) -> bool {
-        let is_missing = |capability| self.handle.read(|node| is_missing(node, capability));
-        lock(&self.observations)
-            .refused_writes
-            .is_current(Instant::now(), is_missing)
     }
 
     fn is_store_late(&self) -> bool {

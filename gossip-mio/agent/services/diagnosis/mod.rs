@@ -12,7 +12,6 @@ mod inbound;
 pub(crate) mod log;
 mod probe;
 pub(crate) mod recent;
-mod refused_writes;
 pub(crate) mod rejected;
 mod stalled_sync;
 

@@ -1,7 +1,6 @@
 //! Mirrors of `config/` through every interface, and a pool, under a seeded sequence of faults.
 //!
-//! `MIRROR_SEED` selects another sequence. `MIRROR_AGENT` names an agent of release 0.6.0 to follow
-//! instead, with the pool recipe of that release.
+//! `MIRROR_SEED` selects another sequence.
 
 mod published;
 mod relay;
@@ -130,7 +129,7 @@ impl World {
         let mut network = vec!["--advertise", &own, "--http", &self.http];
         network.extend(seeds.iter().map(String::as_str));
         let flags = [&network[..], &["--config", &rules, "--socket", &socket]].concat();
-        let mut command = Command::new(env::var("MIRROR_AGENT").as_deref().unwrap_or(GOSSIP));
+        let mut command = Command::new(GOSSIP);
         command
             .current_dir(&self.folder)
             .env("GOSSIP_CLUSTER", cluster());

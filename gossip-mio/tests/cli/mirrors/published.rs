@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use std::{env, fs, thread};
+use std::{fs, thread};
 
 use serde_json::Value;
 
@@ -21,10 +21,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) fn rules() -> String {
     let list = format!("set -e; '{GOSSIP}' {LIST_POOL} --timeout 40s > $1.$$; mv $1.$$ $1\n");
     let on_events = format!("[[on]]\n{SIX_EVENTS}\n");
-    let [rule, script] = match env::var_os("MIRROR_AGENT") {
-        Some(_) => [on_events.clone(), list.clone()],
-        None => ["toml", "sh"].map(|language| recipe("Maintaining a pool", language).remove(0)),
-    };
+    let [rule, script] =
+        ["toml", "sh"].map(|language| recipe("Maintaining a pool", language).remove(0));
     let reload = r#"if [ -e broken ] && dd if=$1 of=broken conv=nocreat; then echo "failed $$" >> pools; exit 1; fi
         echo "$PPID $(tr -d '\n' < $1)" >> pools"#;
     // The input is cut short if the agent is killed, and `read` then fails.
