@@ -4,7 +4,7 @@ use crate::situation::{
     Backlog, Cause, Download, Failure, Layout, Links, Situation, Stalls, Stream, Stress,
 };
 
-/// The memory that a sender of 0.7.0 has for the snapshots of all its transfers.
+/// The total size of a sender's snapshots above which a situation tests its memory for them.
 const SNAPSHOT_BUDGET: f64 = (16 << 20) as f64;
 
 impl Situation {

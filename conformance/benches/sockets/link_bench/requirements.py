@@ -33,7 +33,7 @@ class Requirement:
 NEW_KEYS = Load(per_second=50, value_bytes=900)
 OVERWRITES = replace(NEW_KEYS, keys=1000)
 LOSSY_PUTS = SteadyWrites(replace(NEW_KEYS, batch_every=50), agents=4, loss=0.3)
-# Release 0.4.0 delivers over 3,700 of these 4,000 writes.
+# The share of these 4,000 writes that must arrive.
 MIN_DELIVERED = 3700 / 4000
 
 # By the number of the link.
