@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn a_status_of_another_version_is_read() {
-        let json = r#"{"name":"a","new":[1],"readiness":"new","silent_seeds":[{"seed":"s","reason":null}]}"#;
+        let json = r#"{"name":"a","new":[1],"readiness":"new"}"#;
         let status: Status = serde_json::from_str(json).unwrap();
         assert_eq!(status.name, "a");
     }

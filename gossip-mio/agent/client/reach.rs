@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn isolated_agent_reports_its_seeds() {
         let silent = |status: &Value| silent(&from_value(status.clone()).unwrap());
-        let seeds = json!([{ "seed": "b:1", "reason": null }]);
+        let seeds = json!([{ "seed": "b:1", "reason": "closed", "remedy": "start it" }]);
         let output = silent(&json!({ "silent_seeds": seeds, "refused": "another cluster" }));
         assert!(
             output[0].starts_with("seed b:1 does not answer"),

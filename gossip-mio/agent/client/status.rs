@@ -258,7 +258,8 @@ mod tests {
     #[test]
     fn seeds_with_the_same_cause_share_a_line() {
         let seeds = [("a", "dropped"), ("b", "closed"), ("c", "dropped")];
-        let seeds = seeds.map(|(seed, reason)| json!({ "seed": seed, "reason": reason }));
+        let seeds = seeds
+            .map(|(seed, reason)| json!({ "seed": seed, "reason": reason, "remedy": "check it" }));
         let status = serde_json::from_value(json!({ "silent_seeds": seeds })).unwrap();
         let text = super::lines(&status).join("\n");
         assert!(text.contains("a, c do not answer: dropped"), "{text}");

@@ -158,7 +158,7 @@ impl Control {
     }
 }
 
-/// The capabilities that a member would need an upgrade for.
+/// The capabilities that a member lacks, unless it has left.
 pub(super) fn lacked_by(node: &Node, id: NodeId) -> Vec<String> {
     let Some(member) = node.member(id).filter(|one| one.status() != Status::Left) else {
         return Vec::new();

@@ -167,7 +167,7 @@ fn a_small_retry_after_a_failed_checkpoint_is_durable() {
 }
 
 /// Grows, empties, compacts and closes a file with redb alone.
-fn exercise(path: &std::path::Path) {
+fn exercise(path: &Path) {
     let mut database = redb::Database::create(path).unwrap();
     database.check_integrity().unwrap();
     let definition = redb::TableDefinition::<&[u8], &[u8]>::new("records");
