@@ -264,14 +264,12 @@ impl AntiEntropy {
         }
         if answers {
             // The encoder pops items from the end of the plan.
-            let mut split = step.plan.len();
+            step.plan.reverse();
             if self.catch_up.is_behind() {
                 // Peers that are asked concurrently should deliver different logs.
-                split = split.saturating_sub(below(&mut effects.rng, split));
+                let start = below(&mut effects.rng, step.plan.len());
+                step.plan.rotate_left(start);
             }
-            let (first, second) = step.plan.split_at_mut(split);
-            first.reverse();
-            second.reverse();
             self.postpone_refused(&mut step.plan);
             effects.send(Outgoing::Answer(Answer {
                 to,
@@ -300,9 +298,7 @@ impl AntiEntropy {
             if self.refused.iter().any(|it| it.id.prefix() == prefix)
                 && let Some(moved) = plan.get_mut(front..=at)
             {
-                // This is `rotate_right(1)`, which takes much code on embedded targets.
-                moved.reverse();
-                moved.get_mut(1..).unwrap_or_default().reverse();
+                moved.rotate_right(1);
                 front = front.saturating_add(1);
             }
         }

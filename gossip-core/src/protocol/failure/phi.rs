@@ -263,7 +263,6 @@ fn crossing(phi: &dyn Fn(f64) -> f64, target: f64) -> f64 {
 }
 
 /// Clamps `value` to the supported range, or returns `unknown` if it is NaN.
-#[cfg_attr(target_os = "none", inline(never))]
 fn usable(value: f64, unknown: f64) -> f64 {
     if value.is_nan() {
         unknown

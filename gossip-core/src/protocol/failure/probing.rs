@@ -74,9 +74,9 @@ impl Failure {
             in_doubt.extend(members.table.datacenters().bridges().live());
         }
         let evidence = self.evidence(env, members);
-        in_doubt.extend_from_slice(&evidence.members_to_probe_behind_silent_bridges());
+        in_doubt.extend(evidence.members_to_probe_behind_silent_bridges());
         let out_of_reach = evidence.unreachable_members();
-        in_doubt.extend_from_slice(&evidence.unvoted_remote());
+        in_doubt.extend(evidence.unvoted_remote());
         let unobserved = evidence.members_that_lost_observers();
         // The verdict may have been a mistake, made while this node knew few members (rule F28).
         // Probe only one per round, because a partition can leave many.
