@@ -45,7 +45,7 @@ impl Failure {
             let votes = self.votes.valid_against(Some(record), env.now);
             let voters = votes.filter(|vote| table.share_datacenter(vote.observer, id));
             if voters.count() >= MIN_VOTERS
-                || is_mass_failure && casts_no_vote(env, members, record)
+                || (is_mass_failure && casts_no_vote(env, members, record))
             {
                 dead.push(id);
                 has_timed_out |= self.probing.probes.unanswered(id, timeout).unwrap_or(0) > 0;

@@ -1,8 +1,9 @@
-//! Tells the survivors of a remote mass failure from the dead that have no vote against them.
+//! Distinguishes the survivors of a remote mass failure from dead members without a vote against
+//! them.
 //!
 //! A live member votes against the down members near it on the ring (rule F36). If the survivors
-//! cannot vote against all the dead, the others stand out because they cast no such votes. A node
-//! without a route has no other way to tell, because a firewall makes survivors silent too.
+//! cannot vote against all dead members, the remaining ones stand out because they cast no such
+//! votes. A node without a route has no other evidence, because a firewall silences survivors too.
 
 use super::verdict::Evidence;
 use super::votes::has_votes;
@@ -76,7 +77,8 @@ impl Evidence<'_> {
         false
     }
 
-    /// Whether a member has room for more votes, and has written nothing for as long as a vote takes.
+    /// Whether a member has fewer than `BUSY_VOTES` votes, and has written nothing for
+    /// `FIRST_VOTE_INTERVALS`.
     fn has_cast_all_votes(&self, id: NodeId) -> bool {
         let Some(record) = self.table.get(id) else {
             return false;

@@ -7,6 +7,7 @@
 //! - A node that finds a neighbour silent adds a vote against it to its [own votes](own_votes).
 //!   [Votes](votes) also holds those published by other members.
 //! - [Probing](probing) pings a member directly if the votes are inconclusive.
+//! - The [route] to a member decides whether it can be probed, and what its silence means.
 //! - [Congestion](congestion) slows all of this down while pongs arrive late.
 //! - The [verdict] is a pure function of this evidence and the ring. [Transitions](transitions)
 //!   applies it.
@@ -85,6 +86,7 @@ mod refusals;
 mod remote_recovery;
 mod renewal;
 mod reporting;
+mod route;
 mod stall_state;
 mod stalls;
 mod timing;

@@ -94,7 +94,7 @@ impl Failure {
         let mut ready = Vec::new();
         let mut to_probe: Vec<NodeId> = Vec::new();
         let now = env.now;
-        if !self.up_reports.are_due() || one.is_none() && now < self.up_reports.next_scan() {
+        if !self.up_reports.are_due() || (one.is_none() && now < self.up_reports.next_scan()) {
             return ready;
         }
         let evidence = self.evidence(env, members);
@@ -117,7 +117,7 @@ impl Failure {
             let doubts = || {
                 may_have_evidence
                     && (evidence.is_contested(record.id())
-                        || !is_proven() && evidence.is_unvouched(record, settled)
+                        || (!is_proven() && evidence.is_unvouched(record, settled))
                         || may_lack_votes(env, members, &evidence, record))
             };
             match self

@@ -12,7 +12,7 @@ pub(super) const FIRST_VOTE_INTERVALS: u32 = 12;
 pub(super) const UNREFUTED_INTERVALS: u32 = 12;
 
 /// The time for which a vote is void before its author renews it (rule F16). By then it is late
-/// (rule F20) even for a release that does not recognise a renewal.
+/// (rule F20).
 pub(super) const RENEWAL_INTERVALS: u32 = 3;
 
 /// The time after a message for which its sender counts as recently heard.

@@ -165,7 +165,7 @@ impl Failure {
                 || !table.reaches(env.own_id, it.id())
         };
         let is_cut_off = self.stalls.is_stalled(env)
-            && (self.isolated || !self.stalls.withheld().is_empty() && others().all(is_lost));
+            && (self.isolated || (!self.stalls.withheld().is_empty() && others().all(is_lost)));
         let is_alone = is_cut_off || table.live_len() <= 1;
         let side = || MemberLoss::latest(others, Duration::MAX).map(|it| it.census.side());
         if is_alone && !self.isolated && (is_cut_off || side() == Some(Side::Alone)) {
@@ -267,9 +267,9 @@ impl Failure {
         // Members that have just returned from a power cut cannot vote yet. Without the second
         // case, they would hide that the rest of a datacenter behind gateways has reconnected.
         let is_deserted = members.table.local_ring(id).live().is_empty()
-            || !members.table.reaches(env.own_id, id)
+            || (!members.table.reaches(env.own_id, id)
                 && is_settled(env, members, id)
-                && !has_settled_member(env, members, id);
+                && !has_settled_member(env, members, id));
         let census = Census::new(members.table.live_len(), members.table.down_len());
         let was_cut_off = census.may_be_cut_off();
         members.table.set_state(id, env.now, MemberState::Live);
@@ -284,8 +284,8 @@ impl Failure {
         }
         count(&mut effects.metrics.flaps);
         self.record_unreported(members, id);
-        // A node that had marked so many members down, or a whole datacenter, was probably
-        // partitioned and has now reconnected (rules F45, D11).
+        // A node that had marked enough members down to be cut off, or a whole datacenter, was
+        // probably partitioned and has now reconnected (rules F45, D11).
         if was_cut_off || is_deserted {
             let table = &members.table;
             let datacenter = table.datacenter_of(id);

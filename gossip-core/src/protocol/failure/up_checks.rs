@@ -113,7 +113,7 @@ impl UpReports {
             .heard
             .is_some_and(|it| sender.generation < it.generation);
         if self.is_alone(env, members)
-            || is_older && members.table.share_datacenter(env.own_id, sender.id)
+            || (is_older && members.table.share_datacenter(env.own_id, sender.id))
         {
             self.heard = Some(sender);
         }
@@ -171,7 +171,7 @@ impl UpReports {
         };
         let is_unobserved =
             || may_wait && (predates_observers() || evidence.is_unobserved(record, settled));
-        if is_fresh(env, record) || !is_alone && has_learned && !is_unobserved() {
+        if is_fresh(env, record) || (!is_alone && has_learned && !is_unobserved()) {
             ReportAction::Report
         } else if is_late {
             ReportAction::SendProbe

@@ -327,7 +327,7 @@ impl Evidence<'_> {
     /// the voter still does not hear the member. In its last interval, it counts as a late vote.
     fn is_refuted(&self, vote: &HeldVote, member: &Record) -> bool {
         vote.is_refuted(member.log())
-            || vote.is_delayed(self.late_until) && vote.is_against_generation_of(member.log())
+            || (vote.is_delayed(self.late_until) && vote.is_against_generation_of(member.log()))
     }
 
     /// Counts the evidence for and against a member, before any of the `contested` members (those
@@ -378,11 +378,11 @@ impl Evidence<'_> {
             }
             let cannot_vouch = || {
                 vote.is_some_and(|vote| self.is_refuted(vote, record))
-                    || is_unrefuted && silent_since.is_some()
-                    || self.is_oversized(observer) && self.is_long_silent(subject)
+                    || (is_unrefuted && silent_since.is_some())
+                    || (self.is_oversized(observer) && self.is_long_silent(subject))
                     || self.votes.is_full(observer)
                     || self.is_new_among_dead(observer)
-                    || has_died_earlier && !self.started_by(observer, self.settled_start)
+                    || (has_died_earlier && !self.started_by(observer, self.settled_start))
                     || self.is_remote_and_unrefuted(observer)
             };
             if !votes_against && cannot_vouch() {
@@ -503,8 +503,8 @@ impl Evidence<'_> {
         self.table.datacenters().len() > 1
             && !self.table.reaches(self.own, observer)
             && (self.has_vote_from_there(observer, self.unrefuted_before)
-                || self.has_vote_from_there(observer, self.now)
-                    && self.is_silent_to_bridges(observer))
+                || (self.has_vote_from_there(observer, self.now)
+                    && self.is_silent_to_bridges(observer)))
     }
 
     /// Whether more members have died in this member's datacenter than a survivor can vote against.
@@ -526,7 +526,7 @@ impl Evidence<'_> {
     /// is down and not among the members being decided.
     fn is_out(&self, observer: NodeId, is_contested: bool) -> bool {
         self.finds_silent(observer)
-            || !is_contested && self.recently_down().binary_search(&observer).is_ok()
+            || (!is_contested && self.recently_down().binary_search(&observer).is_ok())
     }
 
     fn observation(&self, id: NodeId) -> Option<&Observation> {
@@ -566,7 +566,7 @@ impl Evidence<'_> {
         };
         let is_reliable = |id: &NodeId| {
             self.started_by(*id, settled)
-                && (self.hears(*id) || has_gateway() && !self.is_voted_against(*id))
+                && (self.hears(*id) || (has_gateway() && !self.is_voted_against(*id)))
         };
         member.datacenter_id() != local && is_shaken() && !bridges.iter().any(is_reliable)
     }

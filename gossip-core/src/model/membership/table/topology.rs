@@ -54,7 +54,8 @@ impl Table {
         self.overlay(Audience::All).may_cross(id)
     }
 
-    /// Whether `from` may contact `to`: they share a datacenter, or `from` may cross datacenters.
+    /// Whether `from` has a route to `to`: they share a datacenter, or both may cross datacenters
+    /// (rule D1a). A configured bridge keeps its route while it is down.
     pub(crate) fn reaches(&self, from: NodeId, to: NodeId) -> bool {
         self.overlay(Audience::All).reaches(from, to)
     }
