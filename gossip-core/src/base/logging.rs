@@ -122,6 +122,23 @@ pub fn escape(text: &str) -> String {
     text.escape_debug().collect()
 }
 
+/// Whether a character is invisible although JSON does not require escaping it. Joiners and
+/// variation selectors are not included, because emoji and some scripts need them.
+#[must_use]
+pub const fn is_invisible(c: char) -> bool {
+    matches!(
+        c,
+        // DEL and the C1 controls.
+        '\u{7f}'..='\u{9f}'
+        // Line and paragraph separators.
+        | '\u{2028}' | '\u{2029}'
+        // The controls of the bidirectional algorithm (UAX #9, table 4).
+        | '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
+        // The soft hyphen, zero-width spaces and the byte order mark.
+        | '\u{ad}' | '\u{200b}' | '\u{2060}' | '\u{feff}'
+    )
+}
+
 /// Logs a record under the target `gossip::<topic>`, without a rate limit.
 ///
 /// `log!(debug, logger, "topic", "message", field = value, shown = %value, debugged = ?value)`

@@ -1,20 +1,6 @@
 //! The characters that a terminal would not show, or would obey.
 
-/// Whether a character is invisible although JSON does not require escaping it. Joiners and
-/// variation selectors are not included, because emoji and some scripts need them.
-pub(crate) fn is_invisible(c: char) -> bool {
-    matches!(
-        c,
-        // DEL and the C1 controls.
-        '\u{7f}'..='\u{9f}'
-        // Line and paragraph separators.
-        | '\u{2028}' | '\u{2029}'
-        // The controls of the bidirectional algorithm (UAX #9, table 4).
-        | '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
-        // The soft hyphen, zero-width spaces and the byte order mark.
-        | '\u{ad}' | '\u{200b}' | '\u{2060}' | '\u{feff}'
-    )
-}
+pub(crate) use gossip_mio::gossip_core::logging::is_invisible;
 
 /// Whether a character is probably a mistake in a setting: an invisible or control character, or a
 /// space other than U+0020.

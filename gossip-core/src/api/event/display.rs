@@ -4,13 +4,14 @@ use core::fmt::{self, Display, Formatter, Write};
 
 use super::{ClockDeviation, DownReason, Event, JoinCause, SuspicionReason, UpCause};
 use crate::base::key_value::Value;
+use crate::base::logging::is_invisible;
 
 /// The maximum number of bytes of a value that a description shows.
 const MAX_DISPLAYED_BYTES: usize = 64;
 
 /// A single line for a log. The wording may change in any release.
 ///
-/// Control characters, line separators and bidirectional overrides from other nodes are escaped.
+/// Control characters and invisible characters from other nodes are escaped.
 /// Values are quoted, and truncated to 64 bytes.
 impl Display for Event {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -246,18 +247,13 @@ fn describe(event: &Event, f: &mut Escaping<'_, '_>) -> fmt::Result {
     }
 }
 
-/// Escapes every character that could break or reorder a log line.
+/// Escapes every character that could break, reorder or hide in a log line.
 struct Escaping<'a, 'f>(&'a mut Formatter<'f>);
 
 impl Write for Escaping<'_, '_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         text.chars().try_for_each(|c| {
-            // Line and paragraph separators, and the bidirectional formatting characters.
-            let affects_layout = matches!(
-                c,
-                '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
-            );
-            if c.is_control() || affects_layout {
+            if c.is_control() || is_invisible(c) {
                 write!(self.0, "{}", c.escape_default())
             } else {
                 self.0.write_char(c)
@@ -368,6 +364,7 @@ mod tests {
             r#""a\r\n\u{1b}[2J\xff\"\\""#
         );
         assert_eq!(agreed("é\u{85}".as_bytes()), r#""é\u{85}""#);
+        assert_eq!(agreed("a\u{200b}b".as_bytes()), r#""a\u{200b}b""#);
         let event = Event::MemberRemoved {
             id: NodeId::from_u64(1),
             name: Name::new("a\u{2028}b\u{202e}").unwrap(),
