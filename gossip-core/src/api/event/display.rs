@@ -1,4 +1,5 @@
-//! The one-line description of each event.
+//! The one-line description of each event. The agent prints it too, unless it lays the event out
+//! in columns or has a remedy of its own.
 
 use core::fmt::{self, Display, Formatter, Write};
 
@@ -115,7 +116,7 @@ fn describe(event: &Event, f: &mut Escaping<'_, '_>) -> fmt::Result {
             Some(value) => write!(f, "all members have attribute {key} = {}", Quoted(value)),
             None => write!(f, "no member has attribute {key}"),
         },
-        Event::AgreementLost { key } => write!(f, "members disagree on attribute {key}"),
+        Event::AgreementLost { key } => write!(f, "members disagree on {key}"),
         Event::MapChanged { key, old, new, .. } => {
             match new {
                 Some(new) => write!(f, "map key {key} = {}", Quoted(new))?,
@@ -149,9 +150,11 @@ fn describe(event: &Event, f: &mut Escaping<'_, '_>) -> fmt::Result {
             )
         }
         Event::Isolated => {
-            f.write_str("all other members are unreachable: this node may be partitioned")
+            f.write_str("all other members are unreachable: this node is probably partitioned")
         }
-        Event::ReportedDown => f.write_str("members may have marked this node down"),
+        Event::ReportedDown => {
+            f.write_str("members may have marked this node down, and taken over its work")
+        }
         Event::Rejoined => f.write_str("other members are reachable again, or were forgotten"),
         Event::IdentityConflict { address } => {
             write!(
@@ -162,7 +165,7 @@ fn describe(event: &Event, f: &mut Escaping<'_, '_>) -> fmt::Result {
         Event::NameContested { address } => {
             write!(
                 f,
-                "a newer node at {address} claims this node's name: rename that node"
+                "a newer node at {address} claimed this node's name; keeping the name"
             )
         }
         Event::ClockSkew { id, by, .. } => {
@@ -172,7 +175,7 @@ fn describe(event: &Event, f: &mut Escaping<'_, '_>) -> fmt::Result {
             )
         }
         Event::OwnClockDeviates { by } => write!(f, "this node's clock is {by}: correct it"),
-        Event::OwnClockAgrees => f.write_str("this node's clock agrees with its peers again"),
+        Event::OwnClockAgrees => f.write_str("this host's clock agrees with its peers again"),
         Event::SettingsDiffer { id, theirs, ours } => write!(
             f,
             "member {id} has settings {theirs}, this node {ours}: compare their configurations"
@@ -190,13 +193,14 @@ fn describe(event: &Event, f: &mut Escaping<'_, '_>) -> fmt::Result {
         Event::VersionMismatch { address, version } => {
             write!(
                 f,
-                "{address} uses protocol version {version}: run one version on all nodes"
+                "{address} uses protocol version {version} and is ignored: upgrade all nodes"
             )
         }
         Event::PathNarrowed { address, longest } => {
             write!(
                 f,
-                "low path MTU: datagrams over {longest} bytes do not reach {address}"
+                "datagrams over {longest} bytes do not reach {address}, so larger attributes cannot \
+                 be sent directly: check for a tunnel or firewall that drops them"
             )
         }
         Event::PathWidened { address } => write!(f, "full-size datagrams reach {address} again"),
@@ -208,7 +212,7 @@ fn describe(event: &Event, f: &mut Escaping<'_, '_>) -> fmt::Result {
             )
         }
         Event::LeaveCompleted => f.write_str("this node has left the cluster"),
-        Event::MapSynced => f.write_str("the initial sync of the shared map is complete"),
+        Event::MapSynced => f.write_str("this node has a full copy of the shared map"),
         Event::MapLagged => f.write_str("map events were dropped: read the map to catch up"),
         Event::Lagged => f.write_str("events were dropped: read the node's state to catch up"),
         Event::AttributesNotRestored { attributes } => {

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use gossip_mio::gossip_core::{
-    ClockDeviation, DownReason, Event, JoinCause, Severity, SuspicionReason, UpCause, Value,
-};
+use gossip_mio::gossip_core::{ClockDeviation, DownReason, Event, JoinCause, Severity, Value};
 use serde_json::json;
 
 use super::{Line, Names, Tone, rounded, subject};
@@ -29,9 +27,11 @@ impl Line {
         line.with_serde_fields(event, names)
     }
 
-    /// The text form of an event.
+    /// The text form of an event. It is the library's description, unless the member has a column of
+    /// its own or the agent has more to say.
     fn text_form(event: &Event, names: &Names) -> Self {
         let line = Self::new;
+        let described = |kind, label, tone| line(kind, label, tone).with_details(event.to_string());
         match event {
             Event::Joined { members, cause } => {
                 let others = match members {
@@ -48,25 +48,14 @@ impl Line {
                     .with_details(details)
             }
             Event::MemberUp { address, cause, .. } => {
-                let cause = match cause {
-                    UpCause::Recovered => "recovered",
-                    UpCause::Restarted => "restarted",
-                    _ => "joined",
-                };
-                line("member_up", "up", Tone::Good)
-                    .with_details(format!("{address}  {cause}"))
+                line("member_up", "up", Tone::Good).with_details(format!("{address}  {cause}"))
             }
             Event::MemberMoved { address, .. } => {
                 line("member_moved", "moved", Tone::Plain).with_details(format!("now at {address}"))
             }
             Event::MemberSuspected { phi, reason, .. } => {
-                let why = match reason {
-                    SuspicionReason::LongestSilence => "silence limit reached",
-                    SuspicionReason::Refused => "traffic refused",
-                    _ => "missed heartbeats",
-                };
                 line("member_suspected", "suspected", Tone::Doubt)
-                    .with_details(format!("{why} (phi {phi:.1}), probing"))
+                    .with_details(format!("{reason} (phi {phi:.1}), probing"))
             }
             Event::SuspicionCleared { .. } => {
                 line("suspicion_cleared", "cleared", Tone::Good).with_details("no longer suspected")
@@ -129,8 +118,7 @@ impl Line {
                 line("agreement_reached", "agreed", Tone::Good)
                     .with_details(details)
             }
-            Event::AgreementLost { key } => line("agreement_lost", "disagreed", Tone::Doubt)
-                .with_details(format!("members disagree on {key}")),
+            Event::AgreementLost { .. } => described("agreement_lost", "disagreed", Tone::Doubt),
             Event::MapChanged { key, old, new, .. } => line("map_changed", "map", Tone::Plain)
                 .with_details(describe_change(key, old.as_ref(), new.as_ref())),
             Event::Conflict {
@@ -144,29 +132,16 @@ impl Line {
             Event::MapDropped { key, dropped } => {
                 line("map_dropped", "dropped", Tone::Bad).with_details(describe_drop(key, dropped))
             }
-            Event::MapDroppedSummary { count, .. } => line("map_dropped_summary", "dropped", Tone::Bad)
-                .with_details(format!("{count} unlisted map values: peers have pruned their writers")),
-            Event::Isolated => line("isolated", "isolated", Tone::Bad)
-                .with_details("all other members are unreachable: this node is probably partitioned"),
-            Event::ReportedDown => line("reported_down", "was down", Tone::Doubt)
-                .with_details("members may have marked this node down, and taken over its work"),
-            Event::Rejoined => {
-                line("rejoined", "rejoined", Tone::Good).with_details("other members are reachable again, or were forgotten")
-            }
+            Event::MapDroppedSummary { .. } => described("map_dropped_summary", "dropped", Tone::Bad),
+            Event::Isolated => described("isolated", "isolated", Tone::Bad),
+            Event::ReportedDown => described("reported_down", "was down", Tone::Doubt),
+            Event::Rejoined => described("rejoined", "rejoined", Tone::Good),
             Event::IdentityConflict { address } => line("identity_conflict", "conflict", Tone::Bad)
                 .with_details(format!(
                     "an older node at {address} has this node's name: stopping"
                 )),
-            Event::NameContested { address } => line("name_contested", "contested", Tone::Doubt)
-                .with_details(format!(
-                    "a newer node at {address} claimed this node's name; keeping the name"
-                )),
-            Event::VersionMismatch { address, version } => {
-                line("version_mismatch", "versions differ", Tone::Bad)
-                    .with_details(format!(
-                        "{address} uses protocol version {version} and is ignored: upgrade all nodes"
-                    ))
-            }
+            Event::NameContested { .. } => described("name_contested", "contested", Tone::Doubt),
+            Event::VersionMismatch { .. } => described("version_mismatch", "versions differ", Tone::Bad),
             Event::EncryptionMismatch { address } => {
                 line("encryption_mismatch", "keys differ", Tone::Doubt)
                     .with_details(format!(
@@ -196,35 +171,22 @@ impl Line {
                         "its settings differ from this node's: run gossip doctor to compare them",
                     )
             }
-            Event::OwnClockAgrees => line("own_clock_agrees", "own clock", Tone::Good)
-                .with_details("this host's clock agrees with its peers again"),
+            Event::OwnClockAgrees => described("own_clock_agrees", "own clock", Tone::Good),
             Event::TableFull { .. } => line("table_full", "table full", Tone::Doubt)
                 .with_details("rejected because the member table is full: raise max_members on every node"),
             Event::Refused { .. } => line("refused", "refused", Tone::Bad)
                 .with_details("its member table is full, so it rejects this node: raise max_members on every node"),
-            Event::PathNarrowed { address, longest } => line(
-                "path_narrowed",
-                "low MTU",
-                Tone::Doubt,
-            )
-            .with_details(format!(
-                "datagrams over {longest} bytes do not reach {address}, so larger attributes cannot \
-                 be sent directly: check for a tunnel or firewall that drops them"
-            )),
-            Event::PathWidened { address } => line("path_widened", "full MTU", Tone::Good)
-                .with_details(format!("full-size datagrams reach {address} again")),
+            Event::PathNarrowed { .. } => described("path_narrowed", "low MTU", Tone::Doubt),
+            Event::PathWidened { .. } => described("path_widened", "full MTU", Tone::Good),
             Event::LeaveCompleted => line("leave_completed", "left", Tone::Strong)
                 .with_details(match names.known.len() {
                     0 | 1 => "this node has left; it knew no other members",
                     _ => "this node has left and announced its departure",
                 }),
-            Event::HandOverIncomplete { unconfirmed, .. } => {
-                line("hand_over_incomplete", "not handed over", Tone::Bad).with_details(unconfirmed.to_string())
-            }
+            Event::HandOverIncomplete { .. } => described("hand_over_incomplete", "not handed over", Tone::Bad),
             Event::Lagged => line("lagged", "lagged", Tone::Doubt)
                 .with_details("events were dropped because the agent fell behind its node"),
-            Event::MapSynced => line("map_synced", "synced", Tone::Plain)
-                .with_details("this node has a full copy of the shared map"),
+            Event::MapSynced => described("map_synced", "synced", Tone::Plain),
             Event::MapLagged => line("map_lagged", "lagged", Tone::Doubt)
                 .with_details("map events were dropped because the agent fell behind its node"),
             Event::MemberOutdated { capability, .. } => line("member_outdated", "outdated", Tone::Bad)
@@ -243,7 +205,7 @@ impl Line {
                     keys.join(", ")
                 ))
             }
-            other => line("unknown", "unknown", Tone::Plain).with_details(format!("{other:?}")),
+            _ => described("unknown", "unknown", Tone::Plain),
         }
     }
 
