@@ -10,6 +10,7 @@ use std::time::Duration;
 use conformance::forge::{self, Body};
 use conformance::sim::network::{Effect, Scope};
 use conformance::testkit::{Cluster, Loopback, SECOND, address, forger, key, stamp, value};
+use gossip_mio::gossip_core::logging::REPORTED;
 use gossip_mio::gossip_core::{self, Command, Name};
 use gossip_mio::{Config, Store, restore, spawn};
 use tracing::field::{Field, Visit};
@@ -22,6 +23,8 @@ struct Record {
     level: Level,
     target: &'static str,
     fields: BTreeMap<&'static str, String>,
+    /// Whether it is marked as repeating an event.
+    is_reported: bool,
 }
 
 impl Record {
@@ -58,6 +61,7 @@ impl Subscriber for Capture {
             level: *event.metadata().level(),
             target: event.metadata().target(),
             fields: BTreeMap::new(),
+            is_reported: event.metadata().fields().field(REPORTED).is_some(),
         };
         event.record(&mut record);
         RECORDS.lock().unwrap().push(record);
@@ -148,6 +152,10 @@ fn a_healthy_cluster_is_silent_at_info_and_explains_itself_at_debug() {
     ] {
         assert!(!with_message(&records, message).is_empty(), "{message}");
     }
+    // The mark of a record that repeats an event has no value that a subscriber would print.
+    let up = with_message(&records, "member is up")[0];
+    assert!(up.is_reported && !up.fields.contains_key(REPORTED));
+    assert!(!with_message(&records, "joining")[0].is_reported);
     let nodes: BTreeSet<_> = records.iter().map(|one| &one.fields["node"]).collect();
     assert_eq!(nodes.len(), 7);
     assert!(!format!("{records:?}").contains("private"));

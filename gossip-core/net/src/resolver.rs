@@ -232,7 +232,7 @@ impl Resolver {
                     self.logger,
                     now,
                     "seed",
-                    "cannot resolve a seed; retrying",
+                    "cannot resolve a seed; retrying" as reported,
                     seed = escape(name),
                     error = escape(error)
                 );

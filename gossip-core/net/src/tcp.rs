@@ -180,11 +180,11 @@ impl Tcp {
                 Action::FellBack(peer) => {
                     self.published.on_fallback(peer);
                     log_limited!(warn, self.logger, now, "socket",
-                        "UDP is failing, falling back to TCP", peer = %peer);
+                        "UDP is failing, falling back to TCP" as reported, peer = %peer);
                 }
                 Action::Recovered(peer) => {
                     self.published.on_recovery(peer);
-                    log_limited!(info, self.logger, now, "socket", "UDP has recovered",
+                    log_limited!(info, self.logger, now, "socket", "UDP has recovered" as reported,
                         peer = %peer);
                 }
             }

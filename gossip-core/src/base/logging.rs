@@ -17,6 +17,9 @@ pub use tracing;
 
 use crate::base::time::Instant;
 
+/// The field that marks a record whose fact the API also reports.
+pub const REPORTED: &str = "reported";
+
 /// The window of the rate limit. It starts with the first record of a kind.
 #[cfg(feature = "tracing")]
 const LOG_WINDOW: Duration = Duration::from_secs(60);
@@ -142,14 +145,24 @@ pub const fn is_invisible(c: char) -> bool {
 /// Logs a record under the target `gossip::<topic>`, without a rate limit.
 ///
 /// `log!(debug, logger, "topic", "message", field = value, shown = %value, debugged = ?value)`
+///
+/// `"message" as reported` marks a record whose fact the API also reports, as an event, a status or
+/// an error. The mark is the field [`REPORTED`]. It has no value, so subscribers print nothing.
 #[cfg(feature = "tracing")]
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __log {
-    ($level:ident, $logger:expr, $topic:literal, $message:literal $(, $($fields:tt)+)?) => {
+    (
+        $level:ident, $logger:expr, $topic:literal, $message:literal $(as $mark:ident)?
+        $(, $($fields:tt)+)?
+    ) => {
         $crate::logging::tracing::$level!(
             target: concat!("gossip::", $topic),
-            { node = $logger.node() $(, $($fields)+)? },
+            {
+                node = $logger.node()
+                $(, $mark = $crate::logging::tracing::field::Empty)?
+                $(, $($fields)+)?
+            },
             $message
         )
     };
@@ -161,7 +174,7 @@ macro_rules! __log {
 #[macro_export]
 macro_rules! __log {
     (
-        $level:ident, $logger:expr, $topic:literal, $message:literal
+        $level:ident, $logger:expr, $topic:literal, $message:literal $(as $mark:ident)?
         $(, $field:ident = $(%)? $(?)? $value:expr)*
     ) => {
         if false {
@@ -182,19 +195,22 @@ macro_rules! __log {
 macro_rules! __log_limited {
     (
         $level:ident, $logger:expr, $now:expr, $topic:literal,
-        $message:literal $(per $reason:ident)? $(, $($fields:tt)+)?
+        $message:literal $(as $mark:ident)? $(per $reason:ident)? $(, $($fields:tt)+)?
     ) => {{
         let summary = |node: Option<&str>, reason: Option<&str>, suppressed: u64| {
             $crate::logging::tracing::$level!(
                 target: concat!("gossip::", $topic),
-                { node, record = $message, reason, suppressed },
+                {
+                    node, record = $message, reason, suppressed
+                    $(, $mark = $crate::logging::tracing::field::Empty)?
+                },
                 "suppressed similar records"
             );
         };
         if $logger.admit($now, ($message, None $(.or(Some($reason)))?), summary) {
-            $crate::logging::log!($level, $logger, $topic, $message $(, $($fields)+)?);
+            $crate::logging::log!($level, $logger, $topic, $message $(as $mark)? $(, $($fields)+)?);
         } else {
-            $crate::logging::log!(debug, $logger, $topic, $message $(, $($fields)+)?);
+            $crate::logging::log!(debug, $logger, $topic, $message $(as $mark)? $(, $($fields)+)?);
         }
     }};
 }
@@ -206,7 +222,8 @@ macro_rules! __log_limited {
 macro_rules! __log_limited {
     (
         $level:ident, $logger:expr, $now:expr, $topic:literal,
-        $message:literal $(per $reason:ident)? $(, $field:ident = $(%)? $(?)? $value:expr)*
+        $message:literal $(as $mark:ident)? $(per $reason:ident)?
+        $(, $field:ident = $(%)? $(?)? $value:expr)*
     ) => {
         if false {
             $logger.flush($now);

@@ -253,7 +253,8 @@ impl Driver {
         let state = &mut *state;
         let logger = state.node.logger();
         if let Some(error) = &state.faults.store {
-            log!(error, logger, "store", "the store was not closed cleanly", error = ?error);
+            log!(error, logger, "store", "the store was not closed cleanly" as reported,
+                error = ?error);
         }
         match &state.phase {
             Phase::Ended(Some(error)) => {

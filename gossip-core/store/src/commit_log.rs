@@ -45,12 +45,13 @@ impl CommitLog {
         match (result, std::mem::take(&mut self.failures)) {
             (Ok(()), 0) => log!(trace, logger, "store", "committed", path = ?path, batch = batch),
             (Ok(()), failures) => {
-                log_limited!(info, logger, now, "store", "commits succeed again",
+                log_limited!(info, logger, now, "store", "commits succeed again" as reported,
                     path = ?path, failures = failures);
             }
             (Err(error), failures) => {
                 self.failures = failures + 1;
-                log_limited!(error, logger, now, "store", "commit failed; writes are not durable",
+                log_limited!(error, logger, now, "store",
+                    "commit failed; writes are not durable" as reported,
                     path = ?path, error = escape(&error.to_string()));
             }
         }

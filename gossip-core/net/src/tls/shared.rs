@@ -164,7 +164,7 @@ impl Shared {
         if let Some(error) = &error
             && state.status.reload_error.as_ref() != Some(error)
         {
-            log_limited!(warn, state.logger, now, "tls", "kept the previous TLS files",
+            log_limited!(warn, state.logger, now, "tls", "kept the previous TLS files" as reported,
                 error = %escape(&error.to_string()));
         }
         state.status.reload_error = error;
@@ -176,7 +176,7 @@ impl Shared {
             state.logger,
             now,
             "tls",
-            "reloaded the TLS files",
+            "reloaded the TLS files" as reported,
             expires = credentials.expires.as_secs()
         );
         state.credentials = Arc::new(credentials);

@@ -356,7 +356,7 @@ impl Sender {
             channel.remove(&message.topic, serial, message.number);
         }
         if let Err(reason) = outcome {
-            log!(debug, effects.logger, "message", "a message failed",
+            log!(debug, effects.logger, "message", "a message failed" as reported,
                 peer = %message.to, reason = ?reason);
             count(&mut effects.metrics.messages_failed);
         }

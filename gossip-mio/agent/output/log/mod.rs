@@ -194,7 +194,8 @@ impl tracing::Subscriber for Subscriber {
     }
 
     fn event(&self, event: &Event<'_>) {
-        if let (Some(stream), Some(line)) = (STDERR.get(), records::format(event)) {
+        if let Some(stream) = STDERR.get() {
+            let line = records::format(event);
             stream.push(Level::from_tracing(*event.metadata().level()), line);
         }
     }

@@ -2,6 +2,7 @@
 
 use std::fmt::{Debug, Write};
 
+use gossip_mio::gossip_core::logging::REPORTED;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Metadata};
 
@@ -14,52 +15,13 @@ pub(super) const DIAGNOSTIC: &str = "gossip";
 /// The target of the store's records.
 const STORE: &str = "gossip::store";
 
-/// The messages of the library records for which the agent logs an event or an error of its own.
-const REPORTED_AS_EVENTS: &[&str] = &[
-    "a member has different settings",
-    "a member's clock exceeds max_clock_skew",
-    "a message failed",
-    "a newer node claims this name",
-    "a peer's map does not fit; raise max_map",
-    "all other members are unreachable",
-    "an older node has this name; stopping",
-    "an overloaded member refused a query",
-    "cannot resolve a seed; retrying",
-    "cleared a suspicion",
-    "commit failed; writes are not durable",
-    "commits succeed again",
-    "discarded stored attributes that do not fit",
-    "dropped a pruned map value",
-    "joined",
-    "kept the previous TLS files",
-    "left the cluster",
-    "lowered a path MTU",
-    "marked a member down",
-    "member is up",
-    "member lacks a feature in use; upgrade it",
-    "member left",
-    "member recovered",
-    "missed broadcasts",
-    "no longer isolated",
-    "no seed answered; running alone and retrying",
-    "rejected a member; raise max_members",
-    "rejected by a member with a full table",
-    "reloaded the TLS files",
-    "removed a member",
-    "restored a path MTU",
-    "suspected a member",
-    "synced the map",
-    "the local clock differs from its peers",
-    "the local clock is in sync",
-    "the map cannot sync without an unavailable member",
-    "the store was not closed cleanly",
-    "UDP has recovered",
-    "UDP is failing, falling back to TCP",
-];
-
 /// Whether the records of a call site are logged at `level`. Most of the libraries' need at least
 /// `debug`. Those of other crates never are, because nothing keeps secrets out of them.
 pub(super) fn is_enabled(metadata: &Metadata<'_>, level: Level) -> bool {
+    // The agent logs an event or an error of its own for these.
+    if metadata.fields().field(REPORTED).is_some() {
+        return false;
+    }
     let own = Level::from_tracing(*metadata.level());
     let module = metadata.module_path().unwrap_or_default();
     let needed = match module.split("::").next() {
@@ -74,33 +36,27 @@ pub(super) fn is_enabled(metadata: &Metadata<'_>, level: Level) -> bool {
     metadata.is_event() && needed <= level
 }
 
-/// Formats a record as one line, unless the agent reports the same fact as an event.
-pub(super) fn format(event: &Event<'_>) -> Option<String> {
+/// Formats a record as one line.
+pub(super) fn format(event: &Event<'_>) -> String {
     let mut fields = Fields::default();
     event.record(&mut fields);
-    if fields.is_duplicate {
-        return None;
-    }
-    let Fields { message, rest, .. } = fields;
+    let Fields { message, rest } = fields;
     let text = match event.metadata().target() {
         DIAGNOSTIC => format!("{message}{rest}"),
         target => format!("{target}: {message}{rest}"),
     };
     let prefix = Level::from_tracing(*event.metadata().level()).prefix();
-    Some(format!("{prefix}  {}", plain(&text)))
+    format!("{prefix}  {}", plain(&text))
 }
 
 #[derive(Default)]
 struct Fields {
     message: String,
     rest: String,
-    is_duplicate: bool,
 }
 
 impl Visit for Fields {
     fn record_str(&mut self, field: &Field, value: &str) {
-        // The summary of rate-limited records has their message in `record`.
-        self.is_duplicate |= field.name() == "record" && REPORTED_AS_EVENTS.contains(&value);
         // The libraries have already escaped quotes in remote text.
         self.record_debug(field, &format_args!("\"{value}\""));
     }
@@ -109,7 +65,6 @@ impl Visit for Fields {
         match field.name() {
             "message" if self.message.is_empty() => {
                 self.message = format!("{value:?}");
-                self.is_duplicate |= REPORTED_AS_EVENTS.contains(&self.message.as_str());
             }
             // An agent has only one node.
             "node" => {}
@@ -122,25 +77,52 @@ impl Visit for Fields {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-    use std::path::Path;
+    use std::sync::{Arc, Mutex};
+    use std::time::Duration;
+
+    use gossip_mio::gossip_core::Instant;
+    use gossip_mio::gossip_core::logging::{Logger, log, log_limited};
+    use tracing::span::{Attributes, Id, Record};
 
     use super::*;
 
-    fn sources(path: &Path) -> String {
-        match fs::read_dir(path) {
-            Ok(entries) => entries.map(|e| sources(&e.unwrap().path())).collect(),
-            Err(_) => fs::read_to_string(path).unwrap_or_default(),
+    /// Collects the lines that the agent logs at `trace`.
+    #[derive(Default)]
+    struct Lines(Mutex<Vec<String>>);
+
+    impl tracing::Subscriber for Lines {
+        fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+            is_enabled(metadata, Level::Trace)
         }
+
+        fn event(&self, event: &Event<'_>) {
+            self.0.lock().unwrap().push(format(event));
+        }
+
+        fn new_span(&self, _: &Attributes<'_>) -> Id {
+            Id::from_u64(1)
+        }
+        fn record(&self, _: &Id, _: &Record<'_>) {}
+        fn record_follows_from(&self, _: &Id, _: &Id) {}
+        fn enter(&self, _: &Id) {}
+        fn exit(&self, _: &Id) {}
     }
 
     #[test]
-    fn every_hidden_message_exists_in_the_libraries() {
-        let core = Path::new(env!("CARGO_MANIFEST_DIR")).join("../gossip-core");
-        let folders = ["src", "net/src", "store/src"];
-        let text = folders.map(|folder| sources(&core.join(folder))).concat();
-        for message in REPORTED_AS_EVENTS {
-            assert!(text.contains(&format!("\"{message}\"")), "{message}");
-        }
+    fn a_marked_record_and_its_summary_are_not_logged() {
+        let lines = Arc::new(Lines::default());
+        tracing::subscriber::with_default(Arc::clone(&lines), || {
+            let mut logger = Logger::new("a");
+            let now = Instant::from_origin(Duration::ZERO);
+            log!(warn, logger, "test", "hidden" as reported, number = 1);
+            for _ in 0..6 {
+                log_limited!(warn, logger, now, "test", "hidden" as reported);
+                log_limited!(warn, logger, now, "test", "shown");
+            }
+            logger.flush(now + Duration::from_secs(60));
+        });
+        let lines = lines.0.lock().unwrap();
+        assert!(lines.iter().all(|line| line.contains("shown")), "{lines:?}");
+        assert_eq!(lines.len(), 7, "six records and their summary");
     }
 }
