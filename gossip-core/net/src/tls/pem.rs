@@ -37,14 +37,32 @@ pub(super) fn read(path: &Path) -> Result<Contents, String> {
 
 /// All certificates in a file, at least one. Other blocks are ignored.
 pub(super) fn certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+    find_certificates(bytes).map_err(|problem| unless_der(bytes, "x509", problem))
+}
+
+/// The only private key in a file. Other blocks are ignored.
+pub(super) fn key(bytes: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
+    find_key(bytes).map_err(|problem| unless_der(bytes, "pkey", problem))
+}
+
+/// Replaces the problem of a binary file, whose bytes can resemble any damage to a PEM file.
+fn unless_der(bytes: &[u8], openssl_command: &str, problem: String) -> String {
+    if !is_der(bytes) {
+        return problem;
+    }
+    format!(
+        "it is binary (DER or PKCS#12), not PEM; convert it with openssl {openssl_command} \
+         -inform der, or openssl pkcs12 -nodes"
+    )
+}
+
+fn find_certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let text = normalise(bytes)?;
     let found: Vec<_> = parse(&text)?;
     if !found.is_empty() {
         return Ok(found);
     }
-    let problem = if is_der(bytes) {
-        "it is binary (DER or PKCS#12), not PEM; convert it with openssl x509 -inform der, or openssl pkcs12 -nodes"
-    } else if contains(&text, "PRIVATE KEY-----") {
+    let problem = if contains(&text, "PRIVATE KEY-----") {
         "it holds a private key but no certificate; check whether the files are swapped"
     } else if contains(&text, "CERTIFICATE REQUEST-----") {
         "it holds a signing request; use the certificate that the CA issued for it"
@@ -58,8 +76,7 @@ pub(super) fn certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>,
     Err(problem.to_owned())
 }
 
-/// The only private key in a file. Other blocks are ignored.
-pub(super) fn key(bytes: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
+fn find_key(bytes: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
     let text = normalise(bytes)?;
     if contains(&text, "BEGIN ENCRYPTED PRIVATE KEY") || contains(&text, "Proc-Type: 4,ENCRYPTED") {
         return Err("the key is encrypted; decrypt it with openssl pkey".to_owned());
@@ -68,9 +85,6 @@ pub(super) fn key(bytes: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
     let problem = match found.pop() {
         Some(key) if found.is_empty() => return Ok(key),
         Some(_) => "it holds several private keys; keep only the certificate's key",
-        None if is_der(bytes) => {
-            "it is binary (DER or PKCS#12), not PEM; convert it with openssl pkey -inform der, or openssl pkcs12 -nodes"
-        }
         None if contains(&text, "BEGIN CERTIFICATE-----") => {
             "it holds a certificate but no private key; check whether the files are swapped"
         }

@@ -55,6 +55,25 @@ fn utf16_is_refused_by_name() {
 }
 
 #[test]
+fn der_is_refused_by_name_whatever_text_its_bytes_resemble() {
+    for tail in [
+        "\n-",
+        "\n-----END ",
+        "-\0-\0-\0-\0-",
+        "Proc-Type: 4,ENCRYPTED",
+    ] {
+        let der = [b"\x30\x81\x87\x02\x01\x00", tail.as_bytes()].concat();
+        let errors = [
+            pem::certificates(&der).unwrap_err(),
+            pem::key(&der).unwrap_err(),
+        ];
+        for error in errors {
+            assert!(error.contains("-inform der"), "{tail:?}: {error}");
+        }
+    }
+}
+
+#[test]
 fn one_file_may_hold_the_key_and_the_chain_in_any_order() {
     let ca = Ca::new("ca");
     let intermediate = ca.intermediate(2050);
