@@ -94,28 +94,35 @@ pub(super) fn of_certificate(error: &CertificateError) -> (TlsCause, String) {
              or with Ed25519. RSA-PSS needs `-sigopt rsa_pss_saltlen:digest`"
                 .into(),
         ),
-        _ => {
-            // rustls passes these errors on from a crate whose types it does not export.
-            let detail = quote(&error.to_string());
-            let problem = if detail.contains("CaUsedAsEndEntity") {
-                "is a CA certificate; issue a node certificate with basicConstraints = CA:FALSE"
-                    .into()
-            } else if detail.contains("UnsupportedCertVersion") {
-                "is X.509 version 1; reissue it with a subjectAltName extension".into()
-            } else if detail.contains("NameConstraintViolation") {
-                "violates a name constraint of its CA, or falls under one that is not supported, \
-                 such as for URIs; reissue it with only permitted DNS names and IP addresses, or \
-                 use a CA without that constraint"
-                    .into()
-            } else if detail.contains("CriticalExtension") {
-                "has a critical extension in its chain that is not supported, such as \
-                 certificatePolicies; reissue it with that extension not marked critical"
-                    .into()
-            } else {
-                format!("is invalid ({detail}); reissue it")
-            };
-            (TlsCause::Other, problem)
+        _ => (TlsCause::Other, of_other_certificate_error(error)),
+    }
+}
+
+/// Explains the errors that rustls passes on from webpki, and quotes any other.
+fn of_other_certificate_error(error: &CertificateError) -> String {
+    let cause = match error {
+        CertificateError::Other(other) => other.0.downcast_ref::<webpki::Error>(),
+        _ => None,
+    };
+    match cause {
+        Some(webpki::Error::CaUsedAsEndEntity) => {
+            "is a CA certificate; issue a node certificate with basicConstraints = CA:FALSE".into()
         }
+        Some(webpki::Error::UnsupportedCertVersion) => {
+            "is X.509 version 1; reissue it with a subjectAltName extension".into()
+        }
+        Some(webpki::Error::NameConstraintViolation) => {
+            "violates a name constraint of its CA, or falls under one that is not supported, such \
+             as for URIs; reissue it with only permitted DNS names and IP addresses, or use a CA \
+             without that constraint"
+                .into()
+        }
+        Some(webpki::Error::UnsupportedCriticalExtension) => {
+            "has a critical extension in its chain that is not supported, such as \
+             certificatePolicies; reissue it with that extension not marked critical"
+                .into()
+        }
+        _ => format!("is invalid ({}); reissue it", quote(&error.to_string())),
     }
 }
 

@@ -121,11 +121,13 @@ pub(super) fn provider() -> CryptoProvider {
 }
 
 /// Offers no P-384 key exchange, which is much slower than X25519. A rustls server chooses P-384
-/// whenever it is offered, so listing it last would only add a round trip. This node's server still
-/// accepts it, because release 0.3.0 sends a key share only for that group.
+/// whenever it is offered, so listing it last would only add a round trip. This node's server keeps
+/// the provider's defaults.
 fn client_provider() -> CryptoProvider {
     let mut provider = provider();
-    (provider.kx_groups).retain(|group| group.name() != NamedGroup::secp384r1);
+    provider
+        .kx_groups
+        .retain(|group| group.name() != NamedGroup::secp384r1);
     provider
 }
 

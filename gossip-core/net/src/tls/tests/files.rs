@@ -1,5 +1,6 @@
 //! PEM files as people save them, and the errors for those that cannot be used.
 
+use rcgen::CustomExtension;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 
 use super::*;
@@ -134,13 +135,21 @@ fn an_unusable_key_is_explained_and_never_quoted() {
 fn a_certificate_that_peers_would_reject_is_refused_at_start() {
     let ca = Ca::new("ca");
     type Change = fn(&mut CertificateParams);
-    let cases: [(Change, &str); 6] = [
+    let cases: [(Change, &str); 7] = [
         (|p| p.not_after = date_time_ymd(2029, 1, 1), "expired"),
         (|p| p.not_before = date_time_ymd(2031, 1, 1), "not yet"),
         (|p| p.extended_key_usages = vec![ServerAuth], "key usage"),
         (|p| p.extended_key_usages = vec![ClientAuth], "key usage"),
         (|p| p.subject_alt_names.clear(), "valid for no name"),
         (|p| p.is_ca = Ca::params("").is_ca, "is a CA certificate"),
+        (
+            |p| {
+                let mut unknown = CustomExtension::from_oid_content(&[1, 2, 3], vec![5, 0]);
+                unknown.set_criticality(true);
+                p.custom_extensions.push(unknown);
+            },
+            "has a critical extension",
+        ),
     ];
     for (change, expected) in cases {
         let disk = Disk::new(&ca.pem(), &ca.leaf_with(change)).named(NAME);

@@ -167,12 +167,12 @@ fn nodes_negotiate_x25519_and_accept_p384_without_a_retry() {
     (provider.kx_groups).sort_by_key(|it| it.name() != NamedGroup::secp384r1);
     let mut roots = rustls::RootCertStore::empty();
     roots.add(ca.0.der().clone()).unwrap();
-    let older = ClientConfig::builder_with_details(provider.into(), own.time_provider.clone())
+    let other = ClientConfig::builder_with_details(provider.into(), own.time_provider.clone())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(roots)
         .with_client_cert_resolver(own.client_auth_cert_resolver.clone());
-    assert_eq!(negotiate(&older), NamedGroup::secp384r1);
+    assert_eq!(negotiate(&other), NamedGroup::secp384r1);
 }
 
 #[test]
