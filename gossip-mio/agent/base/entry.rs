@@ -10,8 +10,7 @@ use serde::Deserialize;
 use serde::de::{Deserializer, Error, IgnoredAny, MapAccess, Visitor};
 
 /// What a JSON value of another type should have been.
-pub(crate) const EXPECTED_VALUE: &str =
-    "a string (put it in quotes), or an object with hex or base64";
+const EXPECTED_VALUE: &str = "a string (put it in quotes), or an object with hex or base64";
 
 /// Why well-formed JSON is not a valid write, in the form `problem: remedy`.
 ///
@@ -61,18 +60,6 @@ impl<'de> Deserialize<'de> for JsonValue {
         let checked = bytes.and_then(|bytes| value(bytes).map_err(WriteError::TooLarge));
         Ok(Self(checked))
     }
-}
-
-pub(super) fn optional_key<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Key>, D::Error> {
-    let key = Option::deserialize(from)?.map(|JsonKey(key)| key);
-    key.transpose().map_err(Error::custom)
-}
-
-pub(super) fn optional_value<'de, D: Deserializer<'de>>(
-    from: D,
-) -> Result<Option<Value>, D::Error> {
-    let value = Option::deserialize(from)?.map(|JsonValue(value)| value);
-    value.transpose().map_err(Error::custom)
 }
 
 /// Whether the sender of an unknown field probably expects it to make a value expire.

@@ -430,7 +430,6 @@ mod tests {
         sentence(&error)
     }
 
-    /// Release 0.2.0 parses durations with `humantime`.
     #[test]
     fn every_humantime_duration_keeps_its_meaning() {
         let units = "nanos nsec ns usec us µs millis msec ms seconds second secs sec s minutes \

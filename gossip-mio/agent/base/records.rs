@@ -8,8 +8,9 @@ use gossip_mio::gossip_core::map::Reading;
 use gossip_mio::gossip_core::{Key, Node, Policy, UnixTime, Value};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use serde_path_to_error::Segment;
 
-use super::entry;
+use super::entry::{JsonKey, JsonValue};
 use super::export_marks::Marks;
 use super::stream::{MALFORMED, Utf8Reader, without_line_break};
 use super::text::CONTAINS_NUL;
@@ -24,8 +25,8 @@ const MAX_RECORD_BYTES: usize = 8 << 20;
 /// The last line of an export that has failed. It makes an import of that export fail too.
 pub(crate) const INCOMPLETE_MARKER: &str = r#"{"incomplete":true}"#;
 
-/// The maximum length of a JSON error in a message.
-const MAX_MESSAGE_CHARS: usize = 200;
+/// The maximum length of an unknown field's name in a message.
+const MAX_NAME_CHARS: usize = 64;
 
 const EXAMPLE: &str = r#"write one object per line, like {"key":"color","value":"blue"}"#;
 
@@ -35,12 +36,9 @@ const CR_ALONE: &str = "the lines end in CR alone: save the file with LF or CRLF
 const MIN_EXPIRES_MS: u64 = 100_000_000_000;
 
 /// One line, as it is written.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Debug, Default, Serialize)]
 pub(crate) struct RecordLine {
-    #[serde(default, deserialize_with = "entry::optional_key")]
     pub(crate) key: Option<Key>,
-    #[serde(default, deserialize_with = "entry::optional_value")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) value: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,10 +49,24 @@ pub(crate) struct RecordLine {
     pub(crate) expires_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ttl_s: Option<f64>,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) sibling: bool,
-    #[serde(default, skip_serializing)]
-    pub(crate) incomplete: bool,
+}
+
+/// One line, as it is read. Its key and value may be invalid.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct InputLine {
+    key: Option<JsonKey>,
+    value: Option<JsonValue>,
+    counter: Option<i64>,
+    policy: Option<Policy>,
+    expires_ms: Option<u64>,
+    ttl_s: Option<f64>,
+    #[serde(default)]
+    sibling: bool,
+    #[serde(default)]
+    incomplete: bool,
 }
 
 /// When a value expires, in Unix milliseconds.
@@ -81,7 +93,7 @@ pub(crate) fn export_lines(
         ..RecordLine::default()
     };
     let mut first = line(newest);
-    // A "007" that an earlier release has put also reads as a counter, but keeps its spelling.
+    // A stored value such as "007" also reads as a counter, but keeps its spelling.
     let total = newest.total;
     if total.is_some_and(|total| newest.to_value().as_bytes() == total.to_string().as_bytes()) {
         (first.counter, first.value, first.policy) = (total, None, None);
@@ -269,7 +281,7 @@ fn is_cut_short(line: &[u8]) -> bool {
 fn is_blank_or_comment(line: &[u8]) -> bool {
     let line = line.trim_ascii();
     // If lines end in CR alone, records may follow the comment.
-    line.is_empty() || is_comment(line) && !line.contains(&b'\r')
+    line.is_empty() || (is_comment(line) && !line.contains(&b'\r'))
 }
 
 fn is_comment(line: &[u8]) -> bool {
@@ -303,7 +315,7 @@ fn other_format(line: &[u8]) -> Option<&'static str> {
     })
 }
 
-fn parse(bytes: &[u8]) -> Result<RecordLine, String> {
+fn parse(bytes: &[u8]) -> Result<InputLine, String> {
     // The second byte of gzip's signature is not text.
     if bytes.starts_with(&[0x1f, MALFORMED]) {
         return Err("the input is compressed: pipe it through gunzip".into());
@@ -325,36 +337,52 @@ fn parse(bytes: &[u8]) -> Result<RecordLine, String> {
     if !text.trim_start().starts_with('{') {
         return Err(format!("the line is not a JSON object: {EXAMPLE}"));
     }
-    serde_json::from_str(text.trim_end()).map_err(|error| {
-        let message = error.to_string();
-        let message = message.rsplit_once(" at line ").map_or("", |parts| parts.0);
-        let column = error.column();
-        if message.ends_with(entry::EXPECTED_VALUE) {
-            return r#"the value is not a string: use "text" or {"hex":"00ff"}"#.to_owned();
-        }
-        if message == "trailing characters" && text.trim().contains('\r') {
+    let text = text.trim_end();
+    serde_json::from_str(text).map_err(|error| explain(text, &error))
+}
+
+/// Says why a line could not be read. serde's own message would place every error on line 1.
+fn explain(text: &str, error: &serde_json::Error) -> String {
+    let column = error.column();
+    if error.is_eof() {
+        return format!("column {column}, the object is incomplete: {EXAMPLE}");
+    }
+    // Tracking the path is slow, so only a line that has failed is read that way.
+    let mut json = serde_json::Deserializer::from_str(text);
+    let Err(tracked) = serde_path_to_error::deserialize::<_, InputLine>(&mut json) else {
+        if text.trim_start().contains('\r') {
             return CR_ALONE.to_owned();
         }
-        // The message may quote a field of any length.
-        let quoted = message.chars().take(MAX_MESSAGE_CHARS);
-        let escape = |c: char| match c.is_control() {
-            true => c.escape_default().to_string(),
-            false => c.to_string(),
-        };
-        let message: String = quoted.map(escape).collect();
-        if let Some(found) = message.strip_suffix(", expected i64") {
-            let found = found.replace(": ", ", ");
-            return format!("the counter has an {found}: use a 64-bit integer without quotes");
+        return format!("column {column}, text follows the object: {EXAMPLE}");
+    };
+    if !error.is_data() {
+        return format!("column {column}, the JSON is invalid: {EXAMPLE}");
+    }
+    match tracked.path().iter().next() {
+        Some(Segment::Map { key }) => explain_field(key),
+        _ => format!("column {column}, a field is repeated: remove one"),
+    }
+}
+
+/// Says what a field that could not be read should hold.
+fn explain_field(name: &str) -> String {
+    match name {
+        "key" => "the key is not a string: put it in quotes".into(),
+        "value" => r#"the value is not a string: use "text" or {"hex":"00ff"}"#.into(),
+        "counter" => "the counter is invalid: use a 64-bit integer without quotes".into(),
+        "policy" => "the policy is unknown: use last_write_wins, keep_siblings or merge".into(),
+        "expires_ms" => "expires_ms is invalid: use Unix milliseconds without quotes".into(),
+        "ttl_s" => "ttl_s is invalid: use a number of seconds without quotes".into(),
+        "sibling" | "incomplete" => format!("{name} is invalid: use true or false without quotes"),
+        _ => {
+            let name: String = name.chars().take(MAX_NAME_CHARS).collect();
+            // A colon and a space would end the problem, and start the remedy.
+            let name = name.replace(": ", ", ");
+            format!(
+                "unknown field {name:?}: use key, value, counter, policy, expires_ms, ttl_s or sibling"
+            )
         }
-        match message.starts_with("the ") {
-            // The errors of keys and values come with a remedy.
-            true => message,
-            false => format!(
-                "column {column}, {}: {EXAMPLE}",
-                message.replace(": ", ", ")
-            ),
-        }
-    })
+    }
 }
 
 impl From<Record> for RecordLine {
@@ -373,16 +401,19 @@ impl From<Record> for RecordLine {
             expires_ms,
             ttl_s,
             sibling: record.is_sibling,
-            incomplete: false,
         }
     }
 }
 
-impl RecordLine {
+impl InputLine {
     fn record(self, line: usize) -> Result<Record, String> {
-        let key = self.key;
-        let key = key.ok_or_else(|| format!("the key is missing: {EXAMPLE}"))?;
-        let (value, policy) = match (self.value, self.counter, self.policy) {
+        let Some(JsonKey(key)) = self.key else {
+            return Err(format!("the key is missing: {EXAMPLE}"));
+        };
+        let key = key.map_err(|error| error.to_string())?;
+        let value = self.value.map(|JsonValue(value)| value).transpose();
+        let value = value.map_err(|error| error.to_string())?;
+        let (value, policy) = match (value, self.counter, self.policy) {
             (Some(value), None, policy) => (value, policy.unwrap_or_default()),
             (None, Some(total), None | Some(Policy::Merge)) => {
                 let total = Value::new(total.to_string());

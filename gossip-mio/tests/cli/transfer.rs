@@ -104,6 +104,18 @@ fn a_bad_line_is_reported_by_number_and_nothing_is_written() {
         (r#"{"key":"k"}"#, 400, "value is missing"),
         (r#"{"key":"k","value":5}"#, 400, "not a string"),
         (r#"{"key":"k","value":"","ttl":5}"#, 400, "unknown field"),
+        (r#"{"key":5,"value":""}"#, 400, "key is not a string"),
+        (r#"{"key":"k","counter":"1"}"#, 400, "64-bit integer"),
+        (
+            r#"{"key":"k","value":"","policy":"x"}"#,
+            400,
+            "keep_siblings",
+        ),
+        (r#"{"key":"k","value":{"hex":"x"}}"#, 400, "hexadecimal"),
+        (r#"{"key":"k","key":"l"}"#, 400, "repeated"),
+        (r#"{"key":"k",}"#, 400, "column 12, the JSON is invalid"),
+        (r#"{"key":"k","value":""} x"#, 400, "text follows"),
+        ("{\"key\":\"k\",\"value\":\"\"}\r{}", 400, "CR alone"),
         (r#"{"key":"k","value":"","ttl_s":-1}"#, 400, "positive"),
         (
             r#"{"key":"k","value":"","expires_ms":1798761600}"#,
