@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 
 use super::loss::probe_timeout;
 use super::machine::Failure;
-use super::remote_recovery::is_settled;
+use super::settling::is_settled;
 use super::votes::{MIN_VOTERS, has_votes};
 use crate::base::identity::NodeId;
 use crate::context::{Effects, Env, Members};

@@ -8,6 +8,7 @@
 use super::verdict::Evidence;
 use super::votes::has_votes;
 use crate::base::identity::NodeId;
+use crate::base::time::UnixTime;
 use crate::model::member_log::attribute::{VOTES, decode_votes};
 use crate::model::membership::Record;
 
@@ -86,7 +87,8 @@ impl Evidence<'_> {
         let log = record.log();
         let age = log.entries().last().map_or(0, |entry| entry.age);
         let start = log.generation().stamp().time().as_millis();
-        let is_quiet = start.saturating_add(age) <= self.settled_start.as_millis();
+        let last_write = UnixTime::from_millis(start.saturating_add(age));
+        let is_quiet = self.settling.has_passed_since(last_write);
         let votes = decode_votes(log.get(VOTES).unwrap_or_default()).count();
         is_quiet && votes < BUSY_VOTES && !self.votes.is_full(id)
     }

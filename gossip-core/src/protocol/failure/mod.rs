@@ -87,6 +87,7 @@ mod remote_recovery;
 mod renewal;
 mod reporting;
 mod route;
+mod settling;
 mod stall_state;
 mod stalls;
 mod timing;

@@ -6,12 +6,12 @@ use core::ops::ControlFlow;
 use core::time::Duration;
 
 use super::machine::Failure;
-use super::timing::FIRST_VOTE_INTERVALS;
+use super::settling::Settling;
 use super::transitions::MAX_EVALUATIONS_PER_INTERVAL;
 use super::up_checks::{ReportAction, Scan, is_fresh};
 use super::verdict::Evidence;
 use crate::base::identity::{Generation, NodeId};
-use crate::base::time::{Instant, UnixTime, part};
+use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, Members};
 use crate::model::membership::ownership::{DoubtFields, Group};
 use crate::model::membership::{Record, Reported};
@@ -98,7 +98,7 @@ impl Failure {
             return ready;
         }
         let evidence = self.evidence(env, members);
-        let settled = settled_start(env, members, clocks);
+        let settling = Settling::at(env, clocks.cluster_time(env, members));
         let may_have_evidence = self.has_silence_reports() || members.table.down_len() > 0;
         let mut waits = false;
         let mut waiting = 0_u32;
@@ -117,12 +117,12 @@ impl Failure {
             let doubts = || {
                 may_have_evidence
                     && (evidence.is_contested(record.id())
-                        || (!is_proven() && evidence.is_unvouched(record, settled))
+                        || (!is_proven() && evidence.is_unvouched(record, settling))
                         || may_lack_votes(env, members, &evidence, record))
             };
             match self
                 .up_reports
-                .next_step(env, members, &evidence, record, settled, doubts)
+                .next_step(env, members, &evidence, record, settling, doubts)
             {
                 ReportAction::Report => {
                     ready.push(record.id());
@@ -197,19 +197,12 @@ fn may_lack_votes(env: &Env, members: &Members, evidence: &Evidence<'_>, record:
         && !is_fresh(env, record)
 }
 
-/// Returns the latest start time, by the cluster's clocks, of a member that has run long enough to
-/// find others silent.
-fn settled_start(env: &Env, members: &Members, clocks: &ClockSkew) -> UnixTime {
-    let settling = env.intervals(FIRST_VOTE_INTERVALS).as_secs();
-    let now = clocks.cluster_time(env, members).as_millis();
-    UnixTime::from_millis(now.saturating_sub(settling.saturating_mul(1000)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::model::member_log::attribute::PublishedVote;
     use crate::model::membership::Report;
+    use crate::protocol::failure::timing::FIRST_VOTE_INTERVALS;
     use crate::protocol::member_events::assume;
     use crate::protocol::testing::{Context, context};
 
@@ -261,10 +254,7 @@ mod tests {
                 failure.evidence(&context.env, &context.members),
                 context.members.table.get(member).unwrap(),
             );
-            let is_unvouched = evidence.is_unvouched(
-                record,
-                settled_start(&context.env, &context.members, &context.clocks),
-            );
+            let is_unvouched = evidence.is_unvouched(record, evidence.settling);
             (
                 is_unvouched,
                 may_lack_votes(&context.env, &context.members, &evidence, record),

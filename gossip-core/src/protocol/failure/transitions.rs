@@ -7,12 +7,12 @@ use super::flaps;
 use super::machine::Failure;
 use super::observation::Observation;
 use super::probing::probe_at_once;
-use super::remote_recovery::{has_settled_member, is_settled};
+use super::settling::{Settling, has_settled_member, is_settled};
 use super::timing::{FIRST_VOTE_INTERVALS, HEARD_INTERVALS, UNREFUTED_INTERVALS};
 use super::verdict::{Evidence, Verdict};
 use crate::api::event::{DownReason, Event};
 use crate::base::identity::NodeId;
-use crate::base::time::{Instant, UnixTime, millis, part};
+use crate::base::time::{Instant, UnixTime, part};
 use crate::context::{Effects, Env, Members, count};
 use crate::model::member_log::attribute::{VOTES, decode_votes};
 use crate::model::membership::loss::{Census, MemberLoss, Side};
@@ -52,8 +52,6 @@ impl Failure {
     /// Collects the evidence from which this node decides which members are down.
     pub(super) fn evidence<'a>(&'a self, env: &'a Env, members: &'a Members) -> Evidence<'a> {
         let settled_before = env.intervals_ago(FIRST_VOTE_INTERVALS);
-        let wall = env.clock.wall(env.now).as_millis();
-        let settling = millis(env.intervals(FIRST_VOTE_INTERVALS));
         Evidence {
             own: env.own_id,
             table: &members.table,
@@ -66,7 +64,7 @@ impl Failure {
             now: env.now,
             late_until: env.in_intervals(1),
             settled_before,
-            settled_start: UnixTime::from_millis(wall.saturating_sub(settling)),
+            settling: Settling::by_wall_clock(env),
             unrefuted_before: env.intervals_ago(UNREFUTED_INTERVALS),
             recently_down: OnceCell::new(),
             heard_after: env.intervals_ago(HEARD_INTERVALS),

@@ -13,10 +13,11 @@
 
 use core::time::Duration;
 
+use super::settling::Settling;
 use super::verdict::Evidence;
 use super::votes::LATE_VOTE_INTERVALS;
 use crate::base::origin::Origin;
-use crate::base::time::{Instant, UnixTime, millis};
+use crate::base::time::{Instant, millis};
 use crate::context::{Env, Members};
 use crate::model::member_log::entry::Entry;
 use crate::model::membership::Record;
@@ -132,7 +133,7 @@ impl UpReports {
         members: &Members,
         evidence: &Evidence<'_>,
         record: &Record,
-        settled: UnixTime,
+        settling: Settling,
         has_evidence_against: impl FnOnce() -> bool,
     ) -> ReportAction {
         let is_heard = evidence.has_heard(record) && record.heard() >= Some(self.trusted_from);
@@ -160,9 +161,9 @@ impl UpReports {
             && record.datacenter_id() == members.table.datacenter_of(env.own_id);
         // The first members to return to a dead datacenter have had no time to vote.
         let predates_observers = || {
-            let (table, is_settled) = (&members.table, |id| evidence.started_by(id, settled));
+            let (table, is_settled) = (&members.table, |id| evidence.has_settled(id, settling));
             // The table may still hold the previous generation of a member that was heard.
-            let is_recent = |it: Origin| it.generation.stamp().time() > settled;
+            let is_recent = |it: Origin| !settling.is_over_for(it.generation);
             table.live_in_datacenter(env.own_id) < table.live_len()
                 && table.share_datacenter(env.own_id, record.id())
                 && is_settled(record.id())
@@ -170,7 +171,7 @@ impl UpReports {
                 && self.heard.is_none_or(is_recent)
         };
         let is_unobserved =
-            || may_wait && (predates_observers() || evidence.is_unobserved(record, settled));
+            || may_wait && (predates_observers() || evidence.is_unobserved(record, settling));
         if is_fresh(env, record) || (!is_alone && has_learned && !is_unobserved()) {
             ReportAction::Report
         } else if is_late {

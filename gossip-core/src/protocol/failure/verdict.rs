@@ -32,10 +32,11 @@ use core::cell::OnceCell;
 
 use super::observation::{Observation, find, silent};
 use super::probes::Probes;
+use super::settling::Settling;
 use super::votes::{HeldVote, MIN_VOTERS, Votes};
 use crate::base::compact;
 use crate::base::identity::NodeId;
-use crate::base::time::{Instant, UnixTime};
+use crate::base::time::Instant;
 use crate::model::member_log::attribute::MEMBERSHIP_SETTINGS;
 use crate::model::membership::observers::{down_since, observers};
 use crate::model::membership::ring::{Liveness, Neighbours};
@@ -62,8 +63,8 @@ pub(super) struct Evidence<'a> {
     /// A member that has been down since this time or earlier no longer counts as monitoring its
     /// ring neighbours.
     pub(super) settled_before: Instant,
-    /// A member that started after this time has not run for long enough to vote.
-    pub(super) settled_start: UnixTime,
+    /// Decides by this node's wall clock which members have run for long enough to vote.
+    pub(super) settling: Settling,
     /// A vote that has been valid since this time has stood for longer than any refutation takes.
     pub(super) unrefuted_before: Instant,
     /// The members that went down after `settled_before`, sorted by id. Computed lazily and cached,
@@ -382,7 +383,7 @@ impl Evidence<'_> {
                     || (self.is_oversized(observer) && self.is_long_silent(subject))
                     || self.votes.is_full(observer)
                     || self.is_new_among_dead(observer)
-                    || (has_died_earlier && !self.started_by(observer, self.settled_start))
+                    || (has_died_earlier && !self.has_settled(observer, self.settling))
                     || self.is_remote_and_unrefuted(observer)
             };
             if !votes_against && cannot_vouch() {
@@ -542,8 +543,8 @@ impl Evidence<'_> {
     ///
     /// - no observer is left to vouch for it, unless it has no route and is known as a survivor; or
     /// - it is in another datacenter with a down member or a vote against a bridge, and this node
-    ///   hears no bridge there that started before `settled`. Newer ones have not had time to vote.
-    pub(super) fn is_unvouched(&self, member: &Record, settled: UnixTime) -> bool {
+    ///   hears no bridge there that has run for long enough to vote.
+    pub(super) fn is_unvouched(&self, member: &Record, settling: Settling) -> bool {
         if self.tally_alone(member.id()).vouching == 0 {
             // To a new node, all observers are new or have just gone down. Without a route, no probe
             // would end that doubt.
@@ -562,30 +563,33 @@ impl Evidence<'_> {
         // A node behind a gateway hears no remote bridge, so it relies on the gateway's votes.
         let has_gateway = || {
             let mut gateways = datacenters.bridges_of(local).iter();
-            !self.table.may_cross(self.own) && gateways.any(|id| self.started_by(*id, settled))
+            !self.table.may_cross(self.own) && gateways.any(|id| self.has_settled(*id, settling))
         };
         let is_reliable = |id: &NodeId| {
-            self.started_by(*id, settled)
+            self.has_settled(*id, settling)
                 && (self.hears(*id) || (has_gateway() && !self.is_voted_against(*id)))
         };
         member.datacenter_id() != local && is_shaken() && !bridges.iter().any(is_reliable)
     }
 
     /// Whether a remote member's whole datacenter could have died without a vote. This node is a
-    /// bridge, but hears neither a bridge there nor any other that started before `settled`.
-    pub(super) fn is_unobserved(&self, member: &Record, settled: UnixTime) -> bool {
+    /// bridge, but hears neither a bridge there nor any other that has had time to vote.
+    pub(super) fn is_unobserved(&self, member: &Record, settling: Settling) -> bool {
         let datacenters = self.table.datacenters();
         let remote = datacenters.bridges_of(member.datacenter_id());
         let bridges = datacenters.bridges().live();
-        let is_observer =
-            |id: &NodeId| self.hears(*id) && (remote.contains(id) || self.started_by(*id, settled));
+        let is_observer = |id: &NodeId| {
+            self.hears(*id) && (remote.contains(id) || self.has_settled(*id, settling))
+        };
         bridges.contains(&self.own)
             && !remote.contains(&self.own)
             && !bridges.iter().any(is_observer)
     }
 
-    pub(super) fn started_by(&self, id: NodeId, time: UnixTime) -> bool {
-        (self.table.get(id)).is_some_and(|it| it.log().generation().stamp().time() <= time)
+    /// Whether a member has run for long enough to vote.
+    pub(super) fn has_settled(&self, id: NodeId, settling: Settling) -> bool {
+        let record = self.table.get(id);
+        record.is_some_and(|it| settling.is_over_for(it.log().generation()))
     }
 
     /// Whether there is a vote against a member's current generation, even a delayed or refuted

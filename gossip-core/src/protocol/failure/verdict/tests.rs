@@ -9,6 +9,7 @@ use super::*;
 use crate::api::config::PhiModel;
 use crate::base::hlc::Stamp;
 use crate::base::identity::Generation;
+use crate::base::time::UnixTime;
 use crate::model::member_log::attribute::{MAX_VOTES, PublishedVote};
 use crate::model::member_log::log::CompleteDelta;
 use crate::model::member_log::table_hash::HashKey;
@@ -160,7 +161,10 @@ impl Scene {
             neighbours: 8,
             now: NOW,
             late_until: NOW + SECOND,
-            settled_start: UnixTime::from_millis(u64::MAX),
+            settling: Settling {
+                now: UnixTime::default(),
+                millis: 0,
+            },
             settled_before: Instant::from_nanos(500),
             unrefuted_before: Instant::from_nanos(500),
             recently_down: OnceCell::new(),
