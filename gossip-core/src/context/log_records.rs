@@ -4,7 +4,7 @@
 //! packet loss, is `debug`. A fault is `warn`, and its end is `info`.
 //!
 //! A message is a constant that names the kind of record, for filters and the rate limit. The
-//! details are fields. An event's `Display` text cannot serve, because it may quote keys and values.
+//! details are fields. An event's `Display` text cannot serve: it may quote keys and values.
 
 use core::net::SocketAddr;
 

@@ -150,7 +150,7 @@ impl Sender {
         let is_local = to == env.own_id;
         let used = self.pending.len().saturating_add(self.outcomes.len());
         let free = (2 * MAX_PENDING_MESSAGES).saturating_sub(used);
-        if !self.shares.admits(to, &topic, free) || is_local && !inbox.has_capacity(&topic) {
+        if !self.shares.admits(to, &topic, free) || (is_local && !inbox.has_capacity(&topic)) {
             return Err(CommandError::TooManyMessages);
         }
         count(&mut effects.metrics.messages_sent);

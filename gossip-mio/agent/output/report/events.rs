@@ -27,8 +27,8 @@ impl Line {
         line.with_serde_fields(event, names)
     }
 
-    /// The text form of an event. It is the library's description, unless the member has a column of
-    /// its own or the agent has more to say.
+    /// The text form of an event. It is the library's description, unless the member has a column
+    /// of its own or the agent has more to say.
     fn text_form(event: &Event, names: &Names) -> Self {
         let line = Self::new;
         let described = |kind, label, tone| line(kind, label, tone).with_details(event.to_string());
@@ -132,7 +132,9 @@ impl Line {
             Event::MapDropped { key, dropped } => {
                 line("map_dropped", "dropped", Tone::Bad).with_details(describe_drop(key, dropped))
             }
-            Event::MapDroppedSummary { .. } => described("map_dropped_summary", "dropped", Tone::Bad),
+            Event::MapDroppedSummary { .. } => {
+                described("map_dropped_summary", "dropped", Tone::Bad)
+            }
             Event::Isolated => described("isolated", "isolated", Tone::Bad),
             Event::ReportedDown => described("reported_down", "was down", Tone::Doubt),
             Event::Rejoined => described("rejoined", "rejoined", Tone::Good),
@@ -141,7 +143,9 @@ impl Line {
                     "an older node at {address} has this node's name: stopping"
                 )),
             Event::NameContested { .. } => described("name_contested", "contested", Tone::Doubt),
-            Event::VersionMismatch { .. } => described("version_mismatch", "versions differ", Tone::Bad),
+            Event::VersionMismatch { .. } => {
+                described("version_mismatch", "versions differ", Tone::Bad)
+            }
             Event::EncryptionMismatch { address } => {
                 line("encryption_mismatch", "keys differ", Tone::Doubt)
                     .with_details(format!(
@@ -183,7 +187,9 @@ impl Line {
                     0 | 1 => "this node has left; it knew no other members",
                     _ => "this node has left and announced its departure",
                 }),
-            Event::HandOverIncomplete { .. } => described("hand_over_incomplete", "not handed over", Tone::Bad),
+            Event::HandOverIncomplete { .. } => {
+                described("hand_over_incomplete", "not handed over", Tone::Bad)
+            }
             Event::Lagged => line("lagged", "lagged", Tone::Doubt)
                 .with_details("events were dropped because the agent fell behind its node"),
             Event::MapSynced => described("map_synced", "synced", Tone::Plain),
