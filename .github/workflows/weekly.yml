@@ -31,7 +31,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        flags: ["", --encrypt, --topologies, --fleet, --fleet --encrypt, --steady --encrypt]
+        flags: ["", --encrypt, --fleet, --fleet --encrypt, --steady --encrypt]
     steps:
       - uses: actions/checkout@v7
         with:
@@ -92,18 +92,8 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/rust
       - run: cargo build --locked --profile checked -p gossip-conformance --bin map
-      # Each run draws new seeds. They stay below 2^40, because the higher bits select the kind.
-      - run: |
-          first=$((GITHUB_RUN_NUMBER * 100000))
-          map() { target/checked/map --seed "$first" --schedules "$@"; }
-          map 10000
-          map 10000 --kind repair
-          map 10000 --kind steps
-          map 2000 --kind batches
-          map 20000 --kind member-state
-          map 20000 --kind relay
-          map 10000 --kind folds
-          map 20000 --kind reverts
+      # Each run draws new seeds.
+      - run: target/checked/map --seed $((GITHUB_RUN_NUMBER * 100000)) --schedules 100000
   seeds:
     runs-on: ubuntu-24.04
     timeout-minutes: 90

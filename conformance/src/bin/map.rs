@@ -5,11 +5,12 @@
 //! cargo run --release -p gossip-conformance --bin map -- --schedules 50000 --without contexts
 //! ```
 
+use std::fs;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use clap::{Parser, ValueEnum};
-use conformance::map::{self, Budget, Missing, Score, explore, trace};
+use clap::Parser;
+use conformance::map::{Budget, Missing, Schedule, Score, explore};
 use serde_json::json;
 
 /// Run random schedules over replicas of the shared map and count the failures.
@@ -18,13 +19,13 @@ struct Cli {
     /// Number of schedules.
     #[arg(long, default_value_t = 100_000)]
     schedules: u64,
-    /// Seed of the first schedule. Its high bits select the kind, so a printed seed needs no --kind.
+    /// Seed of the first schedule.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Kinds of schedule, whose bits are added to the seed. Each of repair to relay includes the
-    /// kinds before it. Checkpoints combine with any other, as in `reverts,checkpoints`.
-    #[arg(long, value_enum, value_delimiter = ',')]
-    kind: Vec<Kind>,
+    /// Run the schedules in this file instead of seeds. A failure prints a line for such a file.
+    #[arg(long, value_name = "FILE", value_parser = saved)]
+    #[arg(conflicts_with_all = ["schedules", "seed", "explore"])]
+    replay: Option<Saved>,
     /// Disable one rule, to show that schedules fail without it: lists, all-origins, contexts,
     /// atomic, causal, gaps, names, graves, deaths, batches or lives.
     #[arg(long, value_parser = rule)]
@@ -41,52 +42,14 @@ struct Cli {
     json: bool,
 }
 
-/// The behaviour that a range of seeds adds.
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum Kind {
-    /// Repair of lost writes (2^40)
-    Repair,
-    /// Early tombstone collection (2^41)
-    EarlyGc,
-    /// Stores (2^42)
-    Store,
-    /// TTLs and wrong clocks (2^43)
-    Expiry,
-    /// Merges in small steps (2^44)
-    Steps,
-    /// Atomic batches, large values and long keys (2^45)
-    Batches,
-    /// Freeing of losing values (2^46)
-    Reclaim,
-    /// Member state (2^47)
-    MemberState,
-    /// Frequent merges at the sender of a delta (2^48)
-    Relay,
-    /// Folded counters (2^50)
-    Folds,
-    /// Folded counters, and replicas that revert to snapshots (2^51)
-    Reverts,
-    /// Deltas that end at checkpoints (2^52)
-    Checkpoints,
-}
+/// The schedules of a file.
+#[derive(Clone, Debug)]
+struct Saved(Vec<Schedule>);
 
-impl Kind {
-    const fn bit(self) -> u64 {
-        match self {
-            Self::Repair => map::REPAIR,
-            Self::EarlyGc => map::EARLY_GC,
-            Self::Store => map::STORE,
-            Self::Expiry => map::EXPIRY,
-            Self::Steps => map::STEPS,
-            Self::Batches => map::BATCHES,
-            Self::Reclaim => map::RECLAIM,
-            Self::MemberState => map::MEMBER_STATE,
-            Self::Relay => map::RELAY,
-            Self::Folds => map::FOLDS,
-            Self::Reverts => map::REVERTS,
-            Self::Checkpoints => map::CHECKPOINTS,
-        }
-    }
+fn saved(path: &str) -> Result<Saved, String> {
+    let text = fs::read_to_string(path).map_err(|error| error.to_string())?;
+    let schedules = Schedule::parse_lines(&text).map_err(|error| error.to_string())?;
+    Ok(Saved(schedules))
 }
 
 fn rule(name: &str) -> Result<Missing, String> {
@@ -99,8 +62,7 @@ fn rule(name: &str) -> Result<Missing, String> {
 
 fn main() -> ExitCode {
     conformance::pipe::exit_when_broken();
-    let mut cli = Cli::parse();
-    cli.seed |= cli.kind.iter().fold(0, |bits, kind| bits | kind.bit());
+    let cli = Cli::parse();
     let missing = cli.without.unwrap_or(Missing::Nothing);
     let started = Instant::now();
     if let Some([writes, deletes, collections, crashes, burials]) = cli.explore.as_deref() {
@@ -125,23 +87,27 @@ fn main() -> ExitCode {
         }
         return verdict(explored.failure.is_none(), missing);
     }
+    let schedules: Box<dyn Iterator<Item = Schedule>> = match cli.replay {
+        Some(Saved(schedules)) => Box::new(schedules.into_iter()),
+        None => Box::new((cli.seed..cli.seed.saturating_add(cli.schedules)).map(Schedule::draw)),
+    };
     if cli.json {
         let mut sound = true;
-        for seed in cli.seed..cli.seed.saturating_add(cli.schedules) {
-            let (failure, trace) = trace(seed, missing);
+        for schedule in schedules {
+            let (failure, trace) = schedule.trace(missing);
             sound &= failure.is_none();
             let failure = failure.map(|failure| failure.to_string());
             let trace = trace.to_string();
             println!(
                 "{}",
-                json!({"seed": seed, "failure": failure, "trace": trace})
+                json!({"seed": schedule.seed, "failure": failure, "trace": trace})
             );
         }
         return verdict(sound, missing);
     }
-    let tally = Score::of(cli.seed, cli.schedules, missing, cli.until_failure);
+    let tally = Score::of(schedules, missing, cli.until_failure);
     let seconds = started.elapsed().as_secs_f64();
-    println!("without {}: {tally}, in {seconds:.0} s", missing.name());
+    println!("without {}, in {seconds:.0} s: {tally}", missing.name());
     verdict(tally.failures.is_empty(), missing)
 }
 

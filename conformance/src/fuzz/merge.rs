@@ -10,8 +10,7 @@ use crate::bytes::Bytes;
 use crate::map::{play_script, play_state_script};
 use crate::report;
 
-/// The first byte of an input that encodes a shared map schedule. The value was unused in the
-/// corpus, so older inputs keep their meaning.
+/// The first byte of an input that encodes a shared map schedule.
 const SCHEDULE: u8 = 0xfc;
 
 /// The same for a schedule that also uses member state.

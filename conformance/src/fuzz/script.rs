@@ -1,8 +1,8 @@
 //! Target `script`: commands and faults for a small cluster, decoded from bytes.
 //!
-//! The bytes become a swarm plan, so all swarm checks apply: no view regresses or contains invented
-//! data, and after the faults end the cluster converges to the ground truth. Some scripts also
-//! forge shared map messages, which must not affect these properties.
+//! The bytes become a swarm trial, so all swarm checks apply: no view regresses or contains
+//! invented data, and after the faults end the cluster converges to the ground truth. Some scripts
+//! also forge shared map messages, which must not affect these properties.
 
 use core::mem::discriminant;
 use core::ops::RangeInclusive;
@@ -16,40 +16,30 @@ use crate::num::{count, narrow};
 use crate::report::{self, Kind};
 use crate::sim::network::{Bursts, Delay, Effect, Fault, Scope};
 use crate::sim::{
-    Answers, Claimed, Durability, ForgedMessage, HostId, HostSet, MessageKind, Number, Time,
-    WallClock,
+    Claimed, Durability, ForgedMessage, HostId, HostSet, MessageKind, Number, Time, WallClock,
 };
 use crate::swarm::documents::revision;
-use crate::swarm::member_state::state_update;
-use crate::swarm::{Episode, Failure, Line, Plan, Recording, Trial, What};
+use crate::swarm::{Episode, Failure, Line, Recording, StateUpdate, Trial, What};
 
 /// The maximum number of episodes per input.
 const MAX_EPISODES: usize = 24;
 /// The possible gaps between episodes and durations of episodes, in intervals.
 const SPANS: [u32; 8] = [0, 1, 2, 3, 5, 8, 20, 60];
 
-/// Values of the host-count byte that enable forged map messages. These values, and those below,
-/// were unused in the corpus, so older inputs keep their meaning.
-const WITH_FORGERY: RangeInclusive<u8> = 248..=253;
-/// The episode kinds that the host-count byte can redefine, for example as forged messages.
+/// The kinds of episode that an input's [`Extra`] redefines.
 const EXTRA_KINDS: RangeInclusive<u8> = 208..=255;
 
-/// Values of the host-count byte that turn those episodes into queries. The last three select long
-/// answers.
-const WITH_QUERIES: RangeInclusive<u8> = 238..=243;
-
-/// Values of the host-count byte that give each host a disk to restart from.
-const WITH_SYNCED_DISKS: [u8; 3] = [204, 206, 217];
-
-/// Values of the host-count byte that select disks that lose unsynced writes.
-const WITH_UNSYNCED_DISKS: [u8; 3] = [203, 207, 235];
-
-/// Values of the host-count byte that turn those episodes into large values, long keys, batches and
-/// bursts of broadcasts. The last three select unsynced disks.
-const WITH_DOCUMENTS: RangeInclusive<u8> = 170..=175;
-/// Values of the host-count byte that turn those episodes into updates of member state. The last
-/// three select unsynced disks.
-const WITH_MEMBER_STATE: RangeInclusive<u8> = 72..=77;
+/// The additional kind of episode that an input has.
+#[derive(Clone, Copy)]
+enum Extra {
+    None,
+    /// Forged map messages.
+    Forgeries,
+    Queries,
+    /// Large values, long keys, batches and bursts of broadcasts.
+    Documents,
+    MemberState,
+}
 
 /// Target `script`: runs a small cluster through the commands and faults that the bytes encode.
 ///
@@ -60,10 +50,7 @@ pub fn script(bytes: &[u8]) {
 }
 
 fn play(bytes: &[u8]) {
-    let mut trial = Trial::from(read(&mut Bytes(bytes)));
-    // With this setting, hosts send true and false refusals. The length selects it, so that all
-    // bytes of the corpus keep their meaning.
-    trial.plan.config.trust_refusals = bytes.len() % 3 == 1;
+    let trial = read(&mut Bytes(bytes));
     let outcome = trial.run(match report::is_recording() {
         true => Recording::On,
         false => Recording::Off,
@@ -76,7 +63,7 @@ fn play(bytes: &[u8]) {
                 report::classify(findings.first().map(|it| discriminant(&it.violation)));
             }
         }
-        panic!("{}\n{}", failure.describe(&trial.plan), trial.plan);
+        panic!("{}\n{trial}", failure.describe(&trial));
     }
 }
 
@@ -99,22 +86,18 @@ fn record(line: &Line) {
     report::record(line.at, node, kind, text);
 }
 
-fn read(bytes: &mut Bytes<'_>) -> Plan {
+fn read(bytes: &mut Bytes<'_>) -> Trial {
     let seed = u64::from(bytes.byte());
-    let number = bytes.byte();
-    let hosts = usize::from(number % 3).saturating_add(2);
-    let lies = WITH_FORGERY.contains(&number);
-    let asks = WITH_QUERIES.contains(&number);
-    let writes_documents = WITH_DOCUMENTS.contains(&number);
-    let writes_state = WITH_MEMBER_STATE.contains(&number);
-    let is_unsynced = (writes_state && number > 74)
-        || WITH_UNSYNCED_DISKS.contains(&number)
-        || (writes_documents && number > 172);
-    let synced = WITH_SYNCED_DISKS
-        .contains(&number)
-        .then_some(Durability::Synced);
-    let disks = synced.or(is_unsynced.then_some(Durability::Unsynced));
-    let answer = if number > 240 { 500 } else { 0 };
+    let hosts = *bytes.pick(&[2, 3, 4]);
+    let disks = *bytes.pick(&[None, Some(Durability::Synced), Some(Durability::Unsynced)]);
+    let extra = *bytes.pick(&[
+        Extra::None,
+        Extra::Forgeries,
+        Extra::Queries,
+        Extra::Documents,
+        Extra::MemberState,
+    ]);
+    let answer_len = *bytes.pick(&[0, 500]);
     let config = read_config(bytes, hosts);
     let interval = config.interval;
     let mut now = Time::START;
@@ -124,18 +107,23 @@ fn read(bytes: &mut Bytes<'_>) -> Plan {
     while !bytes.is_empty() && episodes.len() < MAX_EPISODES {
         report::begin_step(bytes.0);
         now = now + interval * *bytes.pick(&SPANS);
-        let what = match bytes.0.first() {
-            Some(kind) if lies && EXTRA_KINDS.contains(kind) => read_forgery(bytes, hosts),
-            Some(kind) if asks && EXTRA_KINDS.contains(kind) => {
-                read_query(bytes, hosts, episodes.len())
-            }
-            Some(kind) if writes_documents && EXTRA_KINDS.contains(kind) => {
-                read_document(bytes, hosts, episodes.len())
-            }
-            Some(kind) if writes_state && EXTRA_KINDS.contains(kind) => {
+        let is_extra = bytes.0.first().is_some_and(|it| EXTRA_KINDS.contains(it));
+        let what = match extra {
+            Extra::Forgeries if is_extra => read_forgery(bytes, hosts),
+            Extra::Queries if is_extra => read_query(bytes, hosts, episodes.len()),
+            Extra::Documents if is_extra => read_document(bytes, hosts, episodes.len()),
+            Extra::MemberState if is_extra => {
                 let host = HostId::at(bytes.below(hosts));
                 let (size, ttl) = (*bytes.pick(&[0, 300, 3000]), interval * *bytes.pick(&SPANS));
-                What::Map(host, state_update(bytes.byte(), episodes.len(), size, ttl))
+                What::State(
+                    host,
+                    StateUpdate {
+                        kinds: bytes.byte(),
+                        number: episodes.len(),
+                        size,
+                        ttl,
+                    },
+                )
             }
             _ => read_what(bytes, hosts, interval, episodes.len()),
         };
@@ -153,24 +141,14 @@ fn read(bytes: &mut Bytes<'_>) -> Plan {
     }
     let latest = episodes.iter().map(|episode| episode.ends);
     let ends = latest.chain(starts.iter().copied()).max();
-    Plan {
-        places: Vec::new(),
-        seed,
-        hosts,
-        config,
-        delay: Delay::uniform(interval / 1000, interval / 20),
-        starts,
-        disks,
-        episodes,
-        sustained: None,
-        links: None,
-        last_death: None,
-        answers: Answers {
-            after: Duration::ZERO,
-            payload: Value::new(vec![b'a'; answer]).expect("a valid value"),
-        },
-        ends: ends.unwrap_or(now),
-    }
+    let delay = Delay::uniform(interval / 1000, interval / 20);
+    let mut trial = Trial::new(seed, hosts, config, delay);
+    trial.starts = starts;
+    trial.disks = disks;
+    trial.episodes = episodes;
+    trial.answers.payload = Value::new(vec![b'a'; answer_len]).expect("a valid value");
+    trial.ends = ends.unwrap_or(now);
+    trial
 }
 
 fn read_config(bytes: &mut Bytes<'_>, hosts: usize) -> Config {
@@ -179,6 +157,8 @@ fn read_config(bytes: &mut Bytes<'_>, hosts: usize) -> Config {
     // A small window fills within a few intervals, and makes each start cheaper.
     config.window = FEW_SAMPLES * 2;
     config.seeds = (0..hosts).map(|host| HostId::at(host).address(0)).collect();
+    // With this setting, hosts send true and false refusals.
+    config.trust_refusals = *bytes.pick(&[false, true]);
     config.mode = *bytes.pick(&[Mode::PushPull, Mode::Push, Mode::Pull]);
     config.dissemination = *bytes.pick(&[Dissemination::Eager, Dissemination::Periodic]);
     config.max_datagram = *bytes.pick(&[1400, 512]);
@@ -210,7 +190,10 @@ fn read_what(bytes: &mut Bytes<'_>, hosts: usize, interval: Duration, number: us
         ),
         10 if of >= 128 => What::Map(host, Command::Delete { key: key(of) }),
         10 => What::Delete(host, key(of)),
-        11 => What::Garbage(host, vec![of; usize::from(bytes.byte())]),
+        11 => {
+            let garbage = vec![of; usize::from(bytes.byte())];
+            What::Garbage(host, Value::new(garbage).expect("a valid value"))
+        }
         _ if of >= 128 => What::Map(host, read_put(bytes, interval, of, number)),
         _ => What::Write(host, key(of), value(of, number)),
     }
@@ -361,7 +344,7 @@ mod tests {
 
     #[test]
     fn a_script_records_its_faults_and_membership_changes() {
-        let crash_n1 = [0, 0, 0, 0, 0, 0, 0, 0, 4, 4, 1];
+        let crash_n1 = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 4, 4, 1];
         let timeline = report::recorded(&crash_n1, &play).timeline.to_string();
         for part in ["! n1  crashes", "  n0  n1 is down"] {
             assert!(timeline.contains(part), "{timeline}");
@@ -372,9 +355,9 @@ mod tests {
     fn the_corpus_has_large_values_long_keys_batches_and_broadcasts() {
         let text = fs::read_to_string(corpus::file("script")).expect("the corpus file is readable");
         let inputs = corpus::parse(&text).expect("the corpus is well-formed");
-        let plans = inputs.iter().map(|input| read(&mut Bytes(&input.bytes)));
-        let kinds: BTreeSet<&str> = plans
-            .flat_map(|plan| plan.episodes)
+        let trials = inputs.iter().map(|input| read(&mut Bytes(&input.bytes)));
+        let kinds: BTreeSet<&str> = trials
+            .flat_map(|trial| trial.episodes)
             .filter_map(|episode| match episode.what {
                 What::Map(_, Command::Put { key, .. }) if key.as_str().len() > 64 => Some("key"),
                 What::Map(_, Command::Put { value, .. }) if value.len() > 1024 => Some("value"),
@@ -390,9 +373,9 @@ mod tests {
     fn the_corpus_has_a_forged_message_of_each_kind() {
         let text = fs::read_to_string(corpus::file("script")).expect("the corpus file is readable");
         let inputs = corpus::parse(&text).expect("the corpus is well-formed");
-        let plans = inputs.iter().map(|input| read(&mut Bytes(&input.bytes)));
-        let lies: BTreeSet<String> = plans
-            .flat_map(|plan| plan.episodes)
+        let trials = inputs.iter().map(|input| read(&mut Bytes(&input.bytes)));
+        let lies: BTreeSet<String> = trials
+            .flat_map(|trial| trial.episodes)
             .filter_map(|episode| match episode.what {
                 What::Lie(_, forgery, _) => Some(forgery),
                 _ => None,

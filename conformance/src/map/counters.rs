@@ -115,7 +115,7 @@ impl Schedule<'_> {
         }
         (self.world.replicas).extend(self.away.take().map(|it| it.replica));
         self.end_epoch()?;
-        // After a repair, a release that knows no folds reads the same total.
+        // After a repair, the plain sum of the values is the total.
         self.fold(0, FoldPermit::Repair, false);
         let map = &self.world.replicas[0].map;
         let key = self.key.as_str().as_bytes();
@@ -247,7 +247,8 @@ impl Schedule<'_> {
         if !self.world.settle() {
             return Err(Flaw::Restless);
         }
-        // If all replicas have lost writes that the absent one has, none is synced until it returns.
+        // If all replicas have lost writes that the absent one has, none is synced until it
+        // returns.
         if self.away.is_none() || self.is_synced(0) {
             self.settled = vector(&self.world.replicas[0].map);
         }

@@ -94,7 +94,9 @@ impl Replicas {
 
     /// Lets the replicas run a few rounds without collecting, and compares what they read.
     pub(super) fn check_reads(&mut self) -> Option<Flaw> {
-        if !self.expires {
+        // A replica that has collected a tombstone reads the value that it hides elsewhere, and
+        // cannot free that loser. The check of losers therefore needs these rounds too.
+        if !self.expires && !self.reclaims {
             return None;
         }
         self.correct_clocks();

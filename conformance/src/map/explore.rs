@@ -12,7 +12,7 @@ use gossip_core::replica::{Origin, PruneLimits};
 use gossip_core::{Key, Policy};
 
 use super::replica::Replica;
-use super::{Flaw, Missing, Replicas};
+use super::{Flaw, Missing, Replicas, Schedule};
 
 /// The maximum number of times that each kind of action occurs in an explored run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -54,7 +54,7 @@ const REPLICAS: usize = 3;
 /// converge without losing or resurrecting a value.
 #[must_use]
 pub fn explore(budget: Budget, missing: Missing) -> Explored {
-    let mut start = Replicas::draw(0, missing);
+    let mut start = Replicas::new(&Schedule::default(), missing);
     start.replicas.clear();
     start.groups.clear();
     (start.time, start.generation, start.grace) = (1, 0, 0);

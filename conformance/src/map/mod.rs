@@ -1,6 +1,6 @@
 //! Random schedules over replicas of the shared map.
 //!
-//! A seed determines a schedule for two to six replicas. They write, delete, collect tombstones and
+//! A [`Schedule`] runs on two to six replicas. They write, delete, collect tombstones and
 //! prune logs. They push and pull over a network that loses, duplicates and reorders datagrams.
 //! They are partitioned, restart without state and consider each other gone. After the faults end,
 //! they must converge, resurrect no replaced value and lose no value that a survivor knew.
@@ -22,6 +22,7 @@ mod reclaim;
 mod relay;
 mod replica;
 mod reverts;
+mod schedule;
 mod score;
 mod script;
 mod tamper;
@@ -41,6 +42,7 @@ use rand_chacha::ChaCha8Rng;
 pub use explore::{Budget, Explored, explore};
 pub use replica::CheckpointCoverage;
 use replica::{Datagram, Replica};
+pub use schedule::{Feature, Schedule, Workload};
 pub use score::Score;
 pub use script::play_script;
 pub(crate) use script::play_state_script;
@@ -48,6 +50,9 @@ pub use tamper::Missing;
 use truth::{Knowledge, Ledger, Value};
 
 use crate::sim::Fingerprint;
+
+/// The maximum length of a schedule of writes.
+const MAX_STEPS: u32 = 240;
 
 /// How a schedule failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -110,8 +115,9 @@ struct Replicas {
     /// Whether replicas free losing values, and stop early collection at a random size.
     reclaims: bool,
     has_member_state: bool,
-    has_counter: bool,
-    has_reverts: bool,
+    workload: Workload,
+    /// The number of steps after which the faults end, at the latest.
+    max_steps: u32,
     /// Whether some steps interleave a whole delta with merges at its sender.
     relays: bool,
     /// Set if deltas may end at checkpoints.
@@ -132,81 +138,18 @@ struct Flight {
     datagram: Datagram,
 }
 
-/// The first seed whose schedules use repair: replicas cache recent write batches, request missing
-/// ones from each other, and omit long causal contexts. Lower seeds do not, so that recorded seeds
-/// keep their schedules.
-pub const REPAIR: u64 = 1 << 40;
-
-/// The first seed whose schedules also collect tombstones early, as a node with a full map does.
-pub const EARLY_GC: u64 = 1 << 41;
-
-/// The first seed whose schedules also restart replicas from stores, which may have lost their
-/// latest batches.
-pub const STORE: u64 = 1 << 42;
-
-/// The first seed whose schedules also have TTLs and clocks that run ahead, and supersede
-/// tombstones that hide values without waiting for their grace period.
-pub const EXPIRY: u64 = 1 << 43;
-
-/// The first seed whose schedules also split long operations into steps of a few writes,
-/// interleaved with other actions: merging deltas, listing the versions that are still current, and
-/// moving logs.
-pub const STEPS: u64 = 1 << 44;
-
-/// The first seed whose schedules also have atomic batches, long keys and values of up to 6 kB.
-pub const BATCHES: u64 = 1 << 45;
-
-/// The first seed whose schedules also free the values that have lost a conflict, and stop early
-/// tombstone collection at a random size.
-pub const RECLAIM: u64 = 1 << 46;
-
-/// The first seed whose schedules also write, end and free member state.
-pub const MEMBER_STATE: u64 = 1 << 47;
-
-/// The first seed whose schedules often have a replica merge deltas while it sends one.
-pub const RELAY: u64 = 1 << 48;
-
-/// The first seed whose schedules add to a counter, fold it and delete it. Their other steps are
-/// those of [`STEPS`].
-pub const FOLDS: u64 = 1 << 50;
-
-/// The first seed whose schedules revert a replica to snapshots, and kill it while it rewrites a
-/// forgotten log. They have counters and folds too.
-pub const REVERTS: u64 = 1 << 51;
-
-/// Added to a seed of any other kind, makes the replicas take checkpoints and end deltas at them.
-pub const CHECKPOINTS: u64 = 1 << 52;
-
-/// Runs the schedule of a seed, with the rule `missing` disabled. Returns the failure, if any.
-#[must_use]
-pub fn play(seed: u64, missing: Missing) -> Option<Flaw> {
-    Replicas::draw(seed, missing).play()
-}
-
-/// Runs the schedule of a seed and hashes everything that the replicas send, including a final full
-/// sync from each of them to a new replica.
-#[must_use]
-pub fn trace(seed: u64, missing: Missing) -> (Option<Flaw>, Fingerprint) {
-    let mut world = Replicas::draw(seed, missing);
-    let failure = world.play();
-    (failure, world.trace())
-}
-
 impl Replicas {
-    fn draw(seed: u64, missing: Missing) -> Self {
-        let mut rng = ChaCha8Rng::seed_from_u64(seed);
-        let checkpoints = (seed & CHECKPOINTS != 0).then(Rc::default);
-        let seed = seed & !CHECKPOINTS;
-        let (has_counter, has_reverts) = (seed >= FOLDS, seed >= REVERTS);
-        let seed = if has_counter { STEPS + seed % 3 } else { seed };
+    fn new(schedule: &Schedule, missing: Missing) -> Self {
+        let mut rng = ChaCha8Rng::seed_from_u64(schedule.seed);
+        let has = |feature| schedule.features.contains(&feature);
+        let has_counter = schedule.workload != Workload::Writes;
         let count = rng.random_range(2..=if has_counter { 4 } else { 6 });
         let policy = match rng.random_range(0..3) {
             0 => Policy::LastWriteWins,
-            1 if seed >= RECLAIM => Policy::LastWriteWins,
+            1 if has(Feature::Reclaim) => Policy::LastWriteWins,
             _ => Policy::KeepSiblings,
         };
-        let repairs = seed >= REPAIR;
-        let expires = seed >= EXPIRY;
+        let expires = has(Feature::Expiry);
         let tick_ms = if expires { expiry::TICK_MS } else { 1 };
         let mut world = Self {
             missing,
@@ -222,28 +165,24 @@ impl Replicas {
             forgets: rng.random_bool(0.25).then_some(0.0),
             max_pruned_origins: usize::MAX,
             max_bytes: rng.random_range(160..400),
-            repairs,
-            is_crowded: seed >= EARLY_GC,
-            stores: seed >= STORE,
+            repairs: has(Feature::Repair),
+            is_crowded: has(Feature::EarlyGc),
+            stores: has(Feature::Stores),
             expires,
             erased_early: false,
             tick_ms,
-            has_small_steps: seed >= STEPS,
-            reclaims: seed >= RECLAIM,
-            has_member_state: seed >= MEMBER_STATE,
-            has_counter,
-            has_reverts,
-            relays: seed >= RELAY,
-            checkpoints,
-            max_context: match seed.rem_euclid(3) {
-                0 if repairs => 0,
-                1 if repairs => 2,
-                _ => usize::MAX,
-            },
+            has_small_steps: has(Feature::SmallSteps),
+            reclaims: has(Feature::Reclaim),
+            has_member_state: has(Feature::MemberState),
+            workload: schedule.workload,
+            max_steps: schedule.max_steps.unwrap_or(MAX_STEPS),
+            relays: has(Feature::Relay),
+            checkpoints: has(Feature::Checkpoints).then(Rc::default),
+            max_context: schedule.max_context.unwrap_or(usize::MAX),
             heard: Fingerprint::default(),
             rng,
         };
-        if seed >= BATCHES {
+        if has(Feature::Batches) {
             world.truth.checks_batches = true;
             if world.rng.random_bool(0.5) {
                 world.values = truth::FIRST_LARGE_VALUE;
@@ -281,7 +220,7 @@ impl Replicas {
             policy,
             self.repairs,
         );
-        if self.has_reverts {
+        if self.workload == Workload::Reverts {
             replica.map = replica.map.with_history();
         }
         replica.has_atomic_batches = self.truth.checks_batches;
@@ -299,14 +238,16 @@ impl Replicas {
     }
 
     fn play(&mut self) -> Option<Flaw> {
-        if self.has_reverts {
-            return self.play_with_reverts();
+        match self.workload {
+            Workload::Writes => self.play_writes(),
+            Workload::Folds => self.play_with_counter(),
+            Workload::Reverts => self.play_with_reverts(),
         }
-        if self.has_counter {
-            return self.play_with_counter();
-        }
-        let max_steps = if self.has_small_steps { 240 } else { 90 };
-        for _ in 0..self.rng.random_range(5..max_steps) {
+    }
+
+    fn play_writes(&mut self) -> Option<Flaw> {
+        let limit = if self.has_small_steps { MAX_STEPS } else { 90 };
+        for _ in 0..self.rng.random_range(5..limit).min(self.max_steps) {
             self.step();
             if self.has_small_steps {
                 for _ in 0..self.rng.random_range(0..6) {

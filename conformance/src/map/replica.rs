@@ -73,7 +73,7 @@ pub(super) struct Replica {
     /// What the sender of the delta that is being merged knew.
     merging: Option<Knowledge>,
     /// Whether the schedule has atomic batches. If not, the writes behind an unpushable one are
-    /// discarded as in version 0.2.0, on which the recorded seeds of the lower ranges depend.
+    /// never pushed, so that only deltas carry them.
     pub(super) has_atomic_batches: bool,
     /// The earlier own log whose writes are being moved, and those that it still holds.
     retiring: Option<(Origin, Vec<Kept>)>,

@@ -1,9 +1,10 @@
-//! Schedules in which a replica is reverted to a snapshot (rule M28), or returns after its logs were
-//! forgotten and is killed while it rewrites them (rule M23a).
+//! Schedules in which a replica is reverted to a snapshot (rule M28), or returns after its logs
+//! were forgotten and is killed while it rewrites them (rule M23a).
 //!
 //! A dot may name two writes here, so the oracle knows only what applications did. A value must be
-//! read once, unless a writer has seen and replaced it. A counter must be the sum of all increments.
-//! After a revert outside the conditions of rule M28c, the replicas only have to converge.
+//! read once, unless a writer has seen and replaced it. A counter must be the sum of all
+//! increments. After a revert outside the conditions of rule M28c, the replicas only have to
+//! converge.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -257,7 +258,7 @@ impl Schedule<'_> {
             // A peer that never saw the last write of the old branch cannot describe it. Nor does
             // that write distinguish the branches if both have made it, as the edge cases state.
             self.is_exact &= (check.tip != 0 && !has_same_tip) || !reused.contains(&check.frontier);
-            if self.world.rng.random_bool(0.3) || reused.is_empty() && check.frontier > 0 {
+            if self.world.rng.random_bool(0.3) || (reused.is_empty() && check.frontier > 0) {
                 victim.raise_generation(time);
             }
             self.check(self.victim, peer);

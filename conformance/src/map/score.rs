@@ -1,27 +1,34 @@
-//! Runs a range of schedules and counts their failures.
+//! Runs schedules and counts their failures.
 
 use std::fmt;
 
-use super::{Flaw, Missing, play};
+use super::{Flaw, Missing, Schedule};
 
-/// Failure statistics over a range of seeds.
+/// Failure statistics over many schedules.
 #[derive(Clone, Debug, Default)]
 pub struct Score {
     /// The number of schedules run.
     pub schedules: u64,
-    /// For each kind of failure, its count and the first seed that showed it.
-    pub failures: std::collections::BTreeMap<Flaw, (u64, u64)>,
+    /// For each kind of failure, its count and the first schedule that showed it, shrunk.
+    pub failures: std::collections::BTreeMap<Flaw, (u64, Schedule)>,
 }
 
 impl Score {
-    /// Runs `count` seeds starting at `first`. With `until_failure`, stops at the first failure.
+    /// Runs the schedules. With `until_failure`, stops at the first failure.
     #[must_use]
-    pub fn of(first: u64, count: u64, missing: Missing, until_failure: bool) -> Self {
+    pub fn of(
+        schedules: impl IntoIterator<Item = Schedule>,
+        missing: Missing,
+        until_failure: bool,
+    ) -> Self {
         let mut tally = Self::default();
-        for seed in first..first.saturating_add(count) {
+        for schedule in schedules {
             tally.schedules += 1;
-            if let Some(failure) = play(seed, missing) {
-                tally.failures.entry(failure).or_insert((0, seed)).0 += 1;
+            if let Some(failure) = schedule.play(missing) {
+                let entry = tally.failures.entry(failure);
+                entry
+                    .or_insert_with(|| (0, schedule.shrink(missing, failure)))
+                    .0 += 1;
                 if until_failure {
                     break;
                 }
@@ -33,13 +40,10 @@ impl Score {
 
 impl fmt::Display for Score {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} schedules: ", self.schedules)?;
-        if self.failures.is_empty() {
-            return f.write_str("no failure");
-        }
-        for (n, (failure, (times, seed))) in self.failures.iter().enumerate() {
-            let comma = if n == 0 { "" } else { ", " };
-            write!(f, "{comma}{times} {failure} (first: seed {seed})")?;
+        let failed: u64 = self.failures.values().map(|(times, _)| times).sum();
+        write!(f, "{} schedules, {failed} failed", self.schedules)?;
+        for (failure, (times, first)) in &self.failures {
+            write!(f, "\n{times} {failure}, first:\n{first}")?;
         }
         Ok(())
     }

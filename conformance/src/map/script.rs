@@ -7,7 +7,7 @@ use gossip_core::Key;
 use gossip_core::replica::{Wanted, write_wanted};
 
 use super::replica::{Datagram, origin};
-use super::{Flaw, Flight, Missing, REPAIR, Replicas};
+use super::{Feature, Flaw, Flight, Missing, Replicas, Schedule};
 use crate::bytes::Bytes;
 use crate::forge::{Body, Known};
 use crate::report::{self, Kind};
@@ -17,6 +17,8 @@ use crate::sim::Time;
 const MAX_STEPS: usize = 200;
 /// The maximum number of datagrams in flight.
 const MAX_IN_FLIGHT: usize = 256;
+/// The upper bits of the seed, whose lowest byte is the first of the input.
+const SEED_BASE: u64 = 1 << 40;
 /// The bit of the first byte that lets deltas end at checkpoints.
 const CHECKPOINTS_BIT: u64 = 0x80;
 /// The generation of an origin that does not exist.
@@ -47,10 +49,24 @@ pub(crate) fn play_state_script(bytes: &[u8]) -> Option<Flaw> {
     })
 }
 
+fn start(seed: u64) -> Replicas {
+    let schedule = Schedule {
+        seed,
+        features: [Feature::Repair].into(),
+        max_context: match seed % 3 {
+            0 => Some(0),
+            1 => Some(2),
+            _ => None,
+        },
+        ..Schedule::default()
+    };
+    Replicas::new(&schedule, Missing::Nothing)
+}
+
 fn play(bytes: &[u8], step: fn(&mut Replicas, &mut Bytes<'_>)) -> Option<Flaw> {
     let mut bytes = Bytes(bytes);
-    let seed = REPAIR | u64::from(bytes.byte());
-    let mut world = Replicas::draw(seed, Missing::Nothing);
+    let seed = SEED_BASE | u64::from(bytes.byte());
+    let mut world = start(seed);
     if seed & CHECKPOINTS_BIT != 0 {
         let coverage = world.checkpoints.insert(std::rc::Rc::default());
         for (replica, seed) in world.replicas.iter_mut().zip(seed..) {
@@ -280,7 +296,7 @@ mod tests {
     use super::*;
 
     fn world(replicas: usize) -> Replicas {
-        let seeds = (0..).map(|seed| Replicas::draw(REPAIR | seed, Missing::Nothing));
+        let seeds = (0..).map(|seed| start(SEED_BASE | seed));
         let mut fitting = seeds.filter(|world| world.replicas.len() == replicas);
         fitting.next().expect("some seed has this many replicas")
     }

@@ -9,6 +9,7 @@ use super::{chance, pick};
 
 /// What happens in a crash to the latest batches written to a simulated disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 pub enum Durability {
     /// Each batch is durable before anything else happens.
     Synced,

@@ -18,6 +18,7 @@ const FORGED: u64 = 78 << 40;
 
 /// A forged shared map message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 pub struct ForgedMessage {
     /// The kind of message.
     pub said: MessageKind,
@@ -31,6 +32,7 @@ pub struct ForgedMessage {
 
 /// The kind of a forged message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 pub enum MessageKind {
     /// A request for versions.
     Want,
@@ -47,6 +49,7 @@ pub enum MessageKind {
 
 /// A range of versions in one map writer's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 pub struct Claimed {
     /// The writer: the node on this host if it is running, and otherwise an unknown one.
     pub of: Option<HostId>,
@@ -58,6 +61,7 @@ pub struct Claimed {
 
 /// A forged version number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 pub enum Number {
     /// An offset above the receiver's frontier.
     Ahead(u8),

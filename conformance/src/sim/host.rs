@@ -120,6 +120,7 @@ impl SocketBuffer {
 
 /// A wall clock, given by its offset from the true time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 pub struct WallClock {
     /// Milliseconds ahead of the true time.
     pub ahead_ms: i64,

@@ -8,6 +8,7 @@ use crate::num::{narrow, position};
 
 /// The id of a simulated host, numbered from 0. It is stable across process restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 pub struct HostId(u32);
 
 impl HostId {
@@ -86,6 +87,20 @@ impl HostSet {
     pub fn iter(&self) -> impl Iterator<Item = HostId> {
         let end = narrow(self.bits.len()).saturating_mul(WORD);
         (0..end).map(HostId).filter(|&host| self.contains(host))
+    }
+}
+
+#[cfg(feature = "tools")]
+impl serde::Serialize for HostSet {
+    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq(self.iter())
+    }
+}
+
+#[cfg(feature = "tools")]
+impl<'de> serde::Deserialize<'de> for HostSet {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        Vec::<HostId>::deserialize(from).map(Self::from_iter)
     }
 }
 

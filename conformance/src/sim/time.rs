@@ -11,6 +11,7 @@ use crate::num::real;
 /// This is not a node's [`Instant`](gossip_core::Instant): as with real monotonic clocks, each
 /// process has its own origin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 pub struct Time(u64);
 
 impl Time {

@@ -6,13 +6,9 @@ use gossip_core::Capability;
 
 use super::episode::What;
 use super::hosts::HostSettings;
-use super::plan::Plan;
 use super::random::choose;
+use super::trial::Trial;
 use crate::sim::{Seeds, TrialStream, chance};
-
-/// The first seed whose trials mix builds. Lower ones do not, so that regression seeds keep their
-/// runs.
-const FIRST_SEED: u64 = 40_000;
 
 /// One capability of each optional feature.
 const FEATURES: [Capability; 4] = [
@@ -26,15 +22,12 @@ const FEATURES: [Capability; 4] = [
 const MIN_FULL_HOSTS: usize = 2;
 
 /// Mixes builds in a third of all trials. In half of those, nearly all hosts have reduced builds.
-pub(super) fn draw(plan: &Plan, hosts: &mut [HostSettings]) {
-    if plan.seed < FIRST_SEED {
-        return;
-    }
-    let rng = &mut Seeds::new(plan.seed).trial_rng(TrialStream::Builds);
+pub(super) fn draw(trial: &Trial, hosts: &mut [HostSettings]) {
+    let rng = &mut Seeds::new(trial.seed).trial_rng(TrialStream::Builds);
     let reduced = *choose(rng, &[0.0, 0.0, 0.0, 0.0, 0.3, 0.9]);
     // A host without the map skips its writes, so the busiest writers keep theirs.
     let mut hosts: Vec<_> = hosts.iter_mut().enumerate().collect();
-    hosts.sort_by_key(|(host, _)| Reverse(writes_of(plan, *host)));
+    hosts.sort_by_key(|(host, _)| Reverse(writes_of(trial, *host)));
     for (_, own) in hosts.into_iter().skip(MIN_FULL_HOSTS) {
         if chance(rng, reduced) {
             let share = *choose(rng, &[1.0, 1.0, 0.5]);
@@ -44,9 +37,12 @@ pub(super) fn draw(plan: &Plan, hosts: &mut [HostSettings]) {
     }
 }
 
-fn writes_of(plan: &Plan, host: usize) -> usize {
-    let writers = plan.episodes.iter().filter_map(|it| match it.what {
-        What::Map(writer, _) | What::Burst(writer, _) => Some(writer),
+fn writes_of(trial: &Trial, host: usize) -> usize {
+    let writers = trial.episodes.iter().filter_map(|it| match it.what {
+        What::Map(writer, _)
+        | What::Revision(writer, _)
+        | What::State(writer, _)
+        | What::Burst(writer, _) => Some(writer),
         _ => None,
     });
     writers.filter(|writer| writer.position() == host).count()

@@ -4,9 +4,9 @@ use super::episode::{Episode, What, WrongClocks};
 use super::random::{choose, within};
 use crate::sim::{HostId, Seeds, Stream, Time, chance, pick};
 
-/// In a fifth of all plans, gives one host, a minority or a majority the same clock error, from the
-/// start or later. Two of the five offsets make peers reject the hosts' writes, and drift lets an
-/// offset cross a limit during the run.
+/// In a fifth of all trials, gives one host, a minority or a majority the same clock error, from
+/// the start or later. Two of the five offsets make peers reject the hosts' writes, and drift lets
+/// an offset cross a limit during the run.
 pub(super) fn draw(seed: u64, episodes: &mut Vec<Episode>, hosts: usize, ends: Time) {
     let rng = &mut Seeds::new(seed).rng(Stream::Clocks);
     if !chance(rng, 0.2) {

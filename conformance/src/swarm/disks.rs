@@ -4,8 +4,8 @@ use super::episode::{Episode, What};
 use super::random::within;
 use crate::sim::{Durability, HostId, Seeds, Stream, Time, chance, pick};
 
-/// In 40 % of all plans, gives every host a disk. Most of those plans, and a few others, also crash
-/// all processes at once.
+/// In 40 % of all trials, gives every host a disk. Most of those trials, and a few others, also
+/// crash all processes at once.
 pub(super) fn draw(
     seed: u64,
     episodes: &mut Vec<Episode>,

@@ -1,13 +1,13 @@
-//! The text form of plans.
+//! The text form of trials.
 
 use core::fmt;
 
 use super::episode::What;
-use super::plan::Plan;
+use super::trial::Trial;
 use super::{queries, shared_map};
 use crate::num::count;
 
-impl fmt::Display for Plan {
+impl fmt::Display for Trial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let config = &self.config;
         writeln!(
@@ -59,10 +59,39 @@ impl fmt::Display for Plan {
         if let Some(durability) = self.disks {
             write!(f, "\n      disks: {durability:?}")?;
         }
-        match &self.last_death {
-            Some(death) => write!(f, "\n      {death}"),
-            None => Ok(()),
+        if let Some(death) = &self.last_death {
+            write!(f, "\n      {death}")?;
         }
+        write!(f, "\n      {config:?}")?;
+        if self.topology.has_firewall() {
+            let gateways = self.topology.gateways();
+            write!(f, "\n      only {gateways} reach each other across sites")?;
+        }
+        for (host, own) in self.host_settings.iter().enumerate() {
+            if own.bridge {
+                write!(f, "\n      n{host} is a bridge")?;
+            }
+            if own.sleeps {
+                write!(f, "\n      n{host} sleeps while it is paused")?;
+            }
+            if !own.omitted.is_empty() {
+                write!(f, "\n      n{host} is built without {:?}", own.omitted)?;
+            }
+            if let Some(units) = own.map_step {
+                write!(f, "\n      n{host} works on its map in steps of {units}")?;
+            }
+            for (key, value) in &own.attributes {
+                let len = value.as_bytes().len();
+                write!(f, "\n      n{host} starts with {key} ({len} bytes)")?;
+            }
+        }
+        if let Some(crash) = &self.impaired_crash {
+            write!(f, "\n      {crash}")?;
+        }
+        for line in self.describe_network() {
+            write!(f, "\n      {line}")?;
+        }
+        write!(f, "\n      liveness: {:?}", self.liveness)
     }
 }
 
@@ -88,10 +117,18 @@ impl fmt::Display for What {
             Self::Delete(host, key) => write!(f, "{host} deletes {key}"),
             Self::Broadcast(host, times) => write!(f, "{host} broadcasts {times} times"),
             Self::Forget(host, other) => write!(f, "{host} is asked to forget {other}"),
-            Self::Garbage(host, bytes) => write!(f, "{host} gets {} random bytes", bytes.len()),
+            Self::Garbage(host, bytes) => {
+                write!(f, "{host} gets {} random bytes", bytes.as_bytes().len())
+            }
             Self::Lie(host, forgery, times) => write!(f, "{host} gets {forgery}, {times} times"),
             Self::Query(host, command) => write!(f, "{host} {}", queries::describe(command)),
             Self::Map(host, command) => write!(f, "{host} {}", shared_map::describe(command)),
+            Self::Revision(host, revision) => {
+                write!(f, "{host} {}", shared_map::describe(&revision.command()))
+            }
+            Self::State(host, update) => {
+                write!(f, "{host} {}", shared_map::describe(&update.command()))
+            }
             Self::Burst(host, writes) => write!(f, "{host} makes {writes}"),
             Self::Stream(writes) => write!(f, "all make {writes}"),
         }

@@ -1,6 +1,7 @@
 //! Random large values, long keys, atomic batches and bursts of broadcasts.
 
 use gossip_core::{AtomicBatch, Command, Config, Key, MAX_MAP_KEY, Value};
+use serde::{Deserialize, Serialize};
 
 use super::episode::{Episode, What};
 use super::random::{choose, within};
@@ -11,7 +12,24 @@ use crate::sim::{HostId, Seeds, Time, TrialStream, between, chance, pick};
 /// For each document, the number of its keys and their length.
 const SHAPES: [(usize, usize); 4] = [(1, 12), (1, MAX_MAP_KEY), (4, 12), (3, 100)];
 
-/// Adds revisions of documents to half of all plans, and a burst of broadcasts to some of those.
+/// A revision of a document: a value of at least each size, and a delete for each remaining key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Revision {
+    /// Which document is written.
+    pub document: usize,
+    /// A number that no other revision has.
+    pub number: u64,
+    /// The minimum size of each value.
+    pub sizes: Vec<usize>,
+}
+
+impl Revision {
+    pub(super) fn command(&self) -> Command {
+        revision(self.document, self.number, &self.sizes)
+    }
+}
+
+/// Adds revisions of documents to half of all trials, and a burst of broadcasts to some of those.
 pub(super) fn draw(
     seed: u64,
     config: &Config,
@@ -43,8 +61,18 @@ pub(super) fn draw(
         let (begins, host) = (*choose(rng, &times), HostId::at(pick(rng, writers)));
         let sizes = (0..=pick(rng, 4)).map(|_| *choose(rng, &[0, 600, 1025, 2500, max_size]));
         let sizes: Vec<_> = sizes.map(|size| size.min(max_size)).collect();
-        let command = revision(pick(rng, SHAPES.len()), number, &sizes);
-        add(begins, What::Map(host, command));
+        let document = pick(rng, SHAPES.len());
+        add(
+            begins,
+            What::Revision(
+                host,
+                Revision {
+                    document,
+                    number,
+                    sizes,
+                },
+            ),
+        );
     }
     if chance(rng, 0.2) {
         // More than a member log holds by default.

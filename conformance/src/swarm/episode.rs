@@ -1,19 +1,22 @@
-//! Episodes: the faults and commands of a plan, and the actions that they expand to.
+//! Episodes: the faults and commands of a trial, and the actions that they expand to.
 
 use core::fmt;
 use core::time::Duration;
 
 use gossip_core::{Command, Key, Value};
+use serde::{Deserialize, Serialize};
 
+use super::documents::Revision;
+use super::member_state::StateUpdate;
 use super::writes::Writes;
 use crate::num::narrow;
 use crate::sim::network::{Effect, Fault, FaultId};
 use crate::sim::{Action, ForgedMessage, HostId, Time, WallClock};
 
 /// A fault or command, with its start and end.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Episode {
-    /// Its index in the original plan, which still identifies it after other episodes have been
+    /// Its index in the original trial, which still identifies it after other episodes have been
     /// removed to minimise a failure.
     pub number: usize,
     /// When it begins.
@@ -25,7 +28,7 @@ pub struct Episode {
 }
 
 /// The kind of an episode.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum What {
     /// A network fault.
     Fault(Fault),
@@ -54,14 +57,18 @@ pub enum What {
     /// A node sends this many broadcasts in a row.
     Broadcast(HostId, u64),
     /// A forged datagram arrives.
-    Garbage(HostId, Vec<u8>),
+    Garbage(HostId, Value),
     /// A node receives a forged map message this many times in a row.
     Lie(HostId, ForgedMessage, u64),
     /// A node is asked to forget another, which succeeds if that one is down or has left.
     Forget(HostId, HostId),
-    /// A node writes to the shared map: [`Command::Put`], [`Command::Delete`],
-    /// [`Command::Resolve`] or [`Command::Batch`].
+    /// A node writes to the shared map: [`Command::Put`], [`Command::Delete`] or
+    /// [`Command::Resolve`].
     Map(HostId, Command),
+    /// A node writes a revision of a document.
+    Revision(HostId, Revision),
+    /// A node updates its member state.
+    State(HostId, StateUpdate),
     /// A host sends a query or a direct message.
     Query(HostId, Command),
     /// A node makes many writes at once.
@@ -139,7 +146,7 @@ impl Episode {
                     ));
                 }
             }
-            What::Garbage(host, bytes) => begin(Action::Forge(host, bytes)),
+            What::Garbage(host, bytes) => begin(Action::Forge(host, bytes.as_bytes().to_vec())),
             What::Lie(host, forgery, times) => {
                 for _ in 0..times {
                     begin(Action::Lie(host, forgery));
@@ -152,6 +159,8 @@ impl Episode {
             What::Map(host, command) | What::Query(host, command) => {
                 begin(Action::Command(host, command))
             }
+            What::Revision(host, revision) => begin(Action::Command(host, revision.command())),
+            What::State(host, update) => begin(Action::Command(host, update.command())),
             What::Burst(host, writes) => self.write(&writes, &[host], script),
             What::Stream(writes) => {
                 let hosts: Vec<HostId> = (0..hosts).map(HostId::at).collect();
@@ -170,7 +179,7 @@ impl Episode {
 }
 
 /// A clock error that several hosts share.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WrongClocks {
     /// The affected hosts.
     pub hosts: Vec<HostId>,

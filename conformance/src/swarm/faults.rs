@@ -8,7 +8,7 @@ use super::random::choose;
 use crate::sim::network::{Bursts, Delay, Effect, Fault, Scope, Tail};
 use crate::sim::{HostId, HostSet, Seeds, Stream, between, chance, pick};
 
-/// In a quarter of all plans, draws paths with a low MTU.
+/// In a quarter of all trials, draws paths with a low MTU.
 pub(super) fn draw_low_mtu(seed: u64, hosts: usize) -> Option<Fault> {
     let rng = &mut Seeds::new(seed).rng(Stream::Narrow);
     let is_drawn = chance(rng, 0.25);

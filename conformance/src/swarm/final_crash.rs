@@ -1,12 +1,13 @@
-//! Checks that crash detection still works after any plan.
+//! Checks that crash detection still works after any trial.
 //!
 //! Once the cluster has converged, one more node crashes in a healthy network, and every other live
-//! node must report that within a bound. Only plans that leave a single node alive are exempt.
+//! node must report that within a bound. Only trials that leave a single node alive are exempt.
 
 use core::fmt;
 use core::time::Duration;
 
 use gossip_core::{Config, Dissemination};
+use serde::{Deserialize, Serialize};
 
 use super::episode::{Episode, What};
 use super::random::choose;
@@ -16,7 +17,7 @@ use crate::sim::network::Links;
 use crate::sim::{Host, HostId, Seeds, Stream, World, pick};
 
 /// A crash of one more node at the end of a run, and the time allowed for detecting it.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FinalCrash {
     /// The quiet period before the crash.
     pub quiet: Duration,

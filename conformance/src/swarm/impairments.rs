@@ -8,15 +8,15 @@ use core::time::Duration;
 
 use gossip_core::Config;
 use rand_chacha::ChaCha8Rng;
+use serde::{Deserialize, Serialize};
 
-use super::plan::Plan;
 use super::random::choose;
+use super::trial::Trial;
 use crate::sim::network::Delay;
 use crate::sim::{Action, HostId, Seeds, Time, TrialStream, chance, pick};
 
-/// One seed in `SEED_PERIOD` from this one on has impairments. No regression seed is among them.
-const FIRST_SEED: u64 = 50_000;
-const SEED_PERIOD: u64 = 10;
+/// The fraction of all trials that have impairments.
+const SHARE: f64 = 0.1;
 
 /// Processes pause and resume at this resolution.
 pub(super) const TICKS_PER_INTERVAL: u32 = 10;
@@ -29,7 +29,7 @@ const DETECTION_INTERVALS: u32 = 25;
 const SLOW_DETECTION_INTERVALS: u32 = 100;
 
 /// What hinders one node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Impairment {
     None,
     /// The process is paused for the first ticks of each period, which is shifted by `phase`.
@@ -91,7 +91,7 @@ impl Impairment {
 }
 
 /// A crash among impaired nodes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ImpairedCrash {
     pub(super) hosts: Vec<(HostId, Impairment)>,
     pub(super) victim: HostId,
@@ -100,20 +100,20 @@ pub(super) struct ImpairedCrash {
 }
 
 /// Draws the cluster and the crash, if this seed has impairments.
-pub(super) fn draw(seed: u64) -> Option<(Plan, ImpairedCrash)> {
-    if seed.checked_sub(FIRST_SEED)? % SEED_PERIOD != 0 {
+pub(super) fn draw(seed: u64) -> Option<Trial> {
+    let rng = &mut Seeds::new(seed).trial_rng(TrialStream::Impairments);
+    if !chance(rng, SHARE) {
         return None;
     }
-    let rng = &mut Seeds::new(seed).trial_rng(TrialStream::Impairments);
-    let plan = draw_plan(seed, rng);
-    let mut ring: Vec<HostId> = (0..plan.hosts).map(HostId::at).collect();
+    let mut trial = draw_cluster(seed, rng);
+    let mut ring: Vec<HostId> = (0..trial.hosts).map(HostId::at).collect();
     ring.sort_by_key(|host| host.node_id());
-    ring.rotate_left(pick(rng, plan.hosts));
+    ring.rotate_left(pick(rng, trial.hosts));
     // The victim and its successor are healthy, so that there is always one timely vote.
     let healthy @ [victim, _] = *ring.first_chunk::<2>()?;
     let common = chance(rng, 0.6).then(|| Impairment::draw(rng));
     let share = *choose(rng, &[0.7, 1.0]);
-    let hosts = (0..plan.hosts).map(HostId::at).map(|host| {
+    let hosts = (0..trial.hosts).map(HostId::at).map(|host| {
         if healthy.contains(&host) || !chance(rng, share) {
             return (host, Impairment::None);
         }
@@ -125,34 +125,23 @@ pub(super) fn draw(seed: u64) -> Option<(Plan, ImpairedCrash)> {
     });
     let hosts = hosts.collect();
     let lead = pick(rng, 300);
-    Some((
-        plan,
-        ImpairedCrash {
-            hosts,
-            victim,
-            lead,
-        },
-    ))
+    trial.impaired_crash = Some(ImpairedCrash {
+        hosts,
+        victim,
+        lead,
+    });
+    Some(trial)
 }
 
-fn draw_plan(seed: u64, rng: &mut ChaCha8Rng) -> Plan {
+fn draw_cluster(seed: u64, rng: &mut ChaCha8Rng) -> Trial {
     let hosts = *choose(rng, &[3, 4, 5, 7, 10, 16]);
     let presets = [Config::lan, Config::lan, Config::wan, Config::low_traffic];
     let mut config = choose(rng, &presets)();
     config.seeds = vec![HostId::at(0).address(0)];
-    Plan {
-        hosts,
-        places: vec![0; hosts],
-        delay: Delay::uniform(config.interval / 1000, config.interval / 100),
-        starts: vec![Time::START; hosts],
-        disks: None,
-        episodes: Vec::new(),
+    let delay = Delay::uniform(config.interval / 1000, config.interval / 100);
+    Trial {
         ends: Time::START + config.interval * *choose(rng, &[10, 40]),
-        sustained: None,
-        links: None,
-        last_death: None,
-        config,
-        ..Plan::draw_milder(seed)
+        ..Trial::new(seed, hosts, config, delay)
     }
 }
 

@@ -16,11 +16,11 @@ pub(super) const SETTLE_INTERVALS: u32 = 300;
 /// The intervals for which they must then stay unchanged.
 pub(super) const STABLE_INTERVALS: u32 = 100;
 
-/// Links break in one of every `ONE_IN` plans.
+/// Links break in one of every `ONE_IN` trials.
 const ONE_IN: u64 = 5;
 
-/// Draws a pattern for some plans. Plans that remove members during the check are excluded, because
-/// a live member refutes its removal, which changes views.
+/// Draws a pattern for some trials. Trials that remove members during the check are excluded,
+/// because a live member refutes its removal, which changes views.
 pub(super) fn draw(seed: u64, config: &Config) -> Option<Links> {
     let rng = &mut Seeds::new(seed).rng(Stream::Pattern);
     let links = *choose(rng, &PATTERNS);

@@ -1,4 +1,4 @@
-//! Draws the write load of a plan: bursts, streams and the sustained load.
+//! Draws the write load of a trial: bursts, streams and the sustained load.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +11,8 @@ use super::writes::{Writes, draw_rate};
 use crate::sim::network::Delay;
 use crate::sim::{HostId, Seeds, Stream, Time, chance, pick};
 
-/// In a quarter of all plans, adds streams and bursts of writes during the faults. Most of those
-/// plans also get a sustained load after convergence, which is returned.
+/// In a quarter of all trials, adds streams and bursts of writes during the faults. Most of those
+/// trials also get a sustained load after convergence, which is returned.
 pub(super) fn draw(
     seed: u64,
     config: &Config,

@@ -9,7 +9,7 @@ use super::random::{choose, within};
 use crate::num::count;
 use crate::sim::{HostId, Seeds, Time, TrialStream, chance, pick};
 
-/// Adds bursts of messages with unique payloads to half of all plans.
+/// Adds bursts of messages with unique payloads to half of all trials.
 pub(super) fn draw(seed: u64, episodes: &mut Vec<Episode>, hosts: usize, ends: Time) {
     let rng = &mut Seeds::new(seed).trial_rng(TrialStream::Messages);
     let topic = Key::new("swarm").expect("a valid key");

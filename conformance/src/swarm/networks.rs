@@ -17,13 +17,14 @@ use core::time::Duration;
 use rand_chacha::ChaCha8Rng;
 
 use super::hosts::HostSettings;
-use super::plan::Plan;
 use super::random::{choose, within};
+use super::trial::Trial;
 use crate::sim::network::{Endpoint, Nat, Shape, Stack};
 use crate::sim::{HostId, Seeds, Time, TrialStream, chance};
 
 /// The shapes that can share a cluster. The protocol requires that a reply to a datagram's source
-/// address reaches its sender, and a filtering NAT drops a reply from an address it did not contact.
+/// address reaches its sender, and a filtering NAT drops a reply from an address it did not
+/// contact.
 #[derive(Clone, Copy)]
 enum Mix {
     /// No NAT filters, and hosts may reply from any of their addresses.
@@ -33,8 +34,8 @@ enum Mix {
 }
 
 /// Fills in the network settings of each host. A quarter of all trials keep a plain network.
-pub(super) fn draw(plan: &Plan, hosts: &mut [HostSettings]) {
-    let rng = &mut Seeds::new(plan.seed).trial_rng(TrialStream::Networks);
+pub(super) fn draw(trial: &Trial, hosts: &mut [HostSettings]) {
+    let rng = &mut Seeds::new(trial.seed).trial_rng(TrialStream::Networks);
     if chance(rng, 0.25) {
         return;
     }
@@ -53,16 +54,16 @@ pub(super) fn draw(plan: &Plan, hosts: &mut [HostSettings]) {
     let stale = *choose(rng, &[0.0, 0.0, 0.3, 1.0]);
     for host in hosts.iter_mut() {
         if chance(rng, rewritten) {
-            host.shape = draw_shape(rng, mix, plan.config.interval);
+            host.shape = draw_shape(rng, mix, trial.config.interval);
         }
         host.shape.stack = *choose(rng, stacks);
-        let until = within(rng, Time::START, plan.ends.since(Time::START));
+        let until = within(rng, Time::START, trial.ends.since(Time::START));
         host.stale_dns_until = chance(rng, stale).then_some(until);
     }
     let shapes: Vec<Shape> = hosts.iter().map(|host| host.shape).collect();
     for host in hosts {
         // A seed resolves to any of its addresses to which this host has a route.
-        let seeds = host.seeds.as_ref().unwrap_or(&plan.config.seeds);
+        let seeds = host.seeds.as_ref().unwrap_or(&trial.config.seeds);
         let seeds = seeds.iter().filter_map(|seed| {
             let seed: HostId = Endpoint::of(*seed)?.host;
             let mut addresses = shapes.get(seed.position())?.addresses(seed);
@@ -113,10 +114,13 @@ mod tests {
     #[test]
     fn a_trial_prints_its_network() {
         let mut trials = (0..).map(Trial::draw);
-        let has_stale_dns = |trial: &Trial| trial.hosts[0].stale_dns_until.is_some();
+        let has_stale_dns = |trial: &Trial| {
+            let first = trial.host_settings.first();
+            first.is_some_and(|it| it.stale_dns_until.is_some())
+        };
         let trial = trials.find(has_stale_dns).unwrap();
         let text = trial.to_string();
-        assert!(text.contains(&format!("n0: {}", trial.hosts[0].shape)));
+        assert!(text.contains(&format!("n0: {}", trial.host_settings[0].shape)));
         assert!(text.contains("stale DNS until"), "{text}");
     }
 }

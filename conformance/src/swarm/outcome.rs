@@ -2,11 +2,11 @@
 
 use core::time::Duration;
 
-use super::plan::Plan;
 use super::trace_text::with_names;
+use super::trial::Trial;
 use crate::sim::{Finding, HostId, Time, TraceHash};
 
-/// The result of running a plan.
+/// The result of running a trial.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Exploration {
     /// The failure, if any.
@@ -81,12 +81,12 @@ impl Failure {
 
     /// Describes the failure, with host names in place of node ids.
     #[must_use]
-    pub fn describe(&self, plan: &Plan) -> String {
+    pub fn describe(&self, trial: &Trial) -> String {
         match self {
             Self::Panic(text) => format!("panic: {text}"),
             Self::Violations(findings) => {
                 let lines: Vec<String> = findings.iter().map(ToString::to_string).collect();
-                let hosts = (0..plan.hosts).map(HostId::at);
+                let hosts = (0..trial.hosts).map(HostId::at);
                 let named = hosts.map(|host| (host.node_id(), host));
                 with_names(&lines.join("\n"), named)
             }

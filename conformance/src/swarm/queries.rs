@@ -9,7 +9,7 @@ use super::episode::{Episode, What};
 use super::random::{choose, within};
 use crate::sim::{Answers, HostId, Seeds, Stream, Time, between, chance, pick};
 
-/// Adds queries to a third of all plans. Returns how applications answer.
+/// Adds queries to a third of all trials. Returns how applications answer.
 pub(super) fn draw(seed: u64, episodes: &mut Vec<Episode>, hosts: usize, ends: Time) -> Answers {
     let rng = &mut Seeds::new(seed).rng(Stream::Queries);
     let length = *choose(rng, &[0, 0, 20, 1000]);

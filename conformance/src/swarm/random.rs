@@ -1,4 +1,4 @@
-//! Random choices that all parts of a plan use.
+//! Random choices that all parts of a trial use.
 
 use core::time::Duration;
 

@@ -16,13 +16,8 @@ const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// The first seed whose nodes may compress. Regression tests pin lower ones.
-const FIRST_COMPRESSION_SEED: u64 = 40_000;
-/// The same for trusting refusals.
-const FIRST_REFUSAL_SEED: u64 = 60_000;
-
-/// Changes each field with one probability, so that some trials differ from the base plan in one
-/// field and others in most.
+/// Changes each field with one probability, so that some trials differ from the usual settings in
+/// one field and others in most.
 struct Varier {
     rng: ChaCha8Rng,
     probability: f64,
@@ -120,19 +115,16 @@ pub(super) fn vary(seed: u64, config: &mut Config, hosts: usize) {
     );
     v.vary(&mut config.max_push_delay, &[Duration::ZERO, SECOND * 10]);
     v.vary(&mut config.answer_diagnostics, &[false]);
-    v.vary(&mut config.compression, &[Compression::Off]);
-    if seed >= FIRST_COMPRESSION_SEED {
-        // Filler values shrink eightfold, so half of the trials keep their full load on the links.
-        let settings = [
-            Compression::Auto,
-            Compression::Off,
-            Compression::Plaintext,
-            Compression::On,
-        ];
-        config.compression = *choose(&mut v.rng, &settings);
-    }
+    // Filler values shrink eightfold, so half of the trials keep their full load on the links.
+    let settings = [
+        Compression::Auto,
+        Compression::Off,
+        Compression::Plaintext,
+        Compression::On,
+    ];
+    config.compression = *choose(&mut v.rng, &settings);
     v.vary(&mut config.large_datagrams, &[false]);
-    config.trust_refusals = seed >= FIRST_REFUSAL_SEED && chance(&mut v.rng, 0.4);
+    config.trust_refusals = chance(&mut v.rng, 0.4);
 }
 
 pub(super) fn name_of(host: usize) -> gossip_core::Name {
@@ -168,9 +160,7 @@ mod tests {
     use crate::swarm::{Liveness, Trial};
 
     fn drawn_configs() -> impl Iterator<Item = Config> {
-        let trials = (0..1000)
-            .chain(FIRST_REFUSAL_SEED..FIRST_REFUSAL_SEED + 20)
-            .map(Trial::draw);
+        let trials = (0..1000).map(Trial::draw);
         #[cfg(feature = "encryption")]
         let trials = trials.map(Trial::encrypted);
         trials.map(|trial| trial.config_of(1))

@@ -13,8 +13,8 @@ use crate::sim::{HostId, Seeds, Stream, Time, between, chance, pick};
 /// Few keys, so that different nodes overwrite them.
 const KEYS: [&str; 3] = ["map/a", "map/b", "map/c"];
 
-/// Adds map writes to half of all plans. Some of those include a partition that lasts until
-/// tombstones are collected. Returns the new end of the plan.
+/// Adds map writes to half of all trials. Some of those include a partition that lasts until
+/// tombstones are collected. Returns the new end of the trial.
 pub(super) fn draw(
     seed: u64,
     config: &mut Config,

@@ -1,82 +1,49 @@
-//! Shrinks failing plans.
+//! Shrinks failing trials.
 
-use super::outcome::{Exploration, Failure};
-use super::plan::Plan;
+use super::trial::Trial;
 
+/// Removes ever smaller groups of episodes while `fails` holds, which is called at most `budget`
+/// times.
 pub(super) fn shrink_with(
-    plan: &Plan,
-    failure: &Failure,
-    budget: usize,
-    explore: impl Fn(&Plan) -> Exploration,
-) -> (Plan, Option<Exploration>) {
-    let mut smallest = plan.clone();
-    let mut result = None;
-    let mut left = budget;
+    trial: &Trial,
+    mut budget: usize,
+    fails: impl Fn(&Trial) -> bool,
+) -> Trial {
+    let mut smallest = trial.clone();
+    let mut group_size = trial.episodes.len().max(1);
     loop {
         let numbers = smallest.numbers();
-        let mut smaller = None;
-        for &leave_out in numbers.iter().rev() {
-            if left == 0 {
-                return (smallest, result);
+        for group in numbers.rchunks(group_size) {
+            if budget == 0 {
+                return smallest;
             }
-            left = left.saturating_sub(1);
-            let rest: Vec<usize> = numbers
-                .iter()
-                .copied()
-                .filter(|&n| n != leave_out)
-                .collect();
-            let candidate = smallest.only(&rest);
-            let outcome = explore(&candidate);
-            if outcome
-                .failure
-                .as_ref()
-                .is_some_and(|f| f.resembles(failure))
-            {
-                smaller = Some((candidate, outcome));
-                break;
-            }
-        }
-        match smaller {
-            Some((candidate, outcome)) => {
+            budget -= 1;
+            let mut candidate = smallest.clone();
+            candidate
+                .episodes
+                .retain(|episode| !group.contains(&episode.number));
+            if fails(&candidate) {
                 smallest = candidate;
-                result = Some(outcome);
             }
-            None => return (smallest, result),
         }
+        if group_size == 1 && smallest.episodes.len() == numbers.len() {
+            return smallest;
+        }
+        group_size = group_size.div_ceil(2);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::{Time, TraceHash};
 
     #[test]
-    fn a_failing_plan_is_shrunk_to_the_episodes_that_cause_the_failure() {
-        let plan = (0..)
-            .map(Plan::draw)
-            .find(|plan| plan.episodes.len() >= 8)
-            .unwrap();
-        let numbers = plan.numbers();
-        let needed = [numbers[2], numbers[5]];
-        let failure = Failure::Panic("x".to_owned());
-        let fake = |plan: &Plan| Exploration {
-            failure: needed
-                .iter()
-                .all(|n| plan.numbers().contains(n))
-                .then(|| failure.clone()),
-            rest: None,
-            told: None,
-            ended: Time::START,
-            steps: 0,
-            trace: TraceHash::default(),
-            lines: Vec::new(),
-        };
-        let (smallest, _) = shrink_with(&plan, &failure, 1000, fake);
-        let mut left = smallest.numbers();
-        left.sort_unstable();
-        let mut needed = needed;
-        needed.sort_unstable();
-        assert_eq!(left, needed);
+    fn a_failing_trial_is_shrunk_to_the_episodes_that_cause_the_failure() {
+        let mut trials = (0..).map(Trial::draw);
+        let trial = trials.find(|trial| trial.episodes.len() >= 100).unwrap();
+        let numbers = trial.numbers();
+        let needed = [numbers[2], numbers[55]];
+        let fails = |trial: &Trial| needed.iter().all(|n| trial.numbers().contains(n));
+        assert_eq!(shrink_with(&trial, 50, fails).numbers(), needed);
     }
 }

@@ -1,6 +1,6 @@
 //! Checks that replication keeps up with a sustained write load.
 //!
-//! Writes must propagate even if the load never stops. After a plan's cluster has converged, nodes
+//! Writes must propagate even if the load never stops. After a trial's cluster has converged, nodes
 //! therefore keep writing in a connected network with light loss, and each write must reach all
 //! nodes within a bound.
 
@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use gossip_core::replica::Origin;
 use gossip_core::{Config, Dissemination, Key, Node, NodeId, Policy, Stamp};
 use rand_chacha::ChaCha8Rng;
+use serde::{Deserialize, Serialize};
 
 use super::random::choose;
 use super::writes::{Target, Writes, draw_rate};
@@ -21,7 +22,7 @@ use crate::sim::{Finding, HostId, Time, World, nanos};
 use crate::stats::Sample;
 
 /// A sustained write load, with its latency bounds. Each bound is a [`Deadline`].
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Sustained {
     /// The writes.
     pub writes: Writes,
@@ -94,7 +95,7 @@ pub(super) fn max_latency(
     config.interval.mul_f64(rounds)
 }
 
-/// The latency that tiny map steps add in the plans that have them. On each hop, the sender may
+/// The latency that tiny map steps add in the trials that have them. On each hop, the sender may
 /// build a live set and the receiver merge it, at one step per millisecond (rule M5b).
 pub(super) fn stepping_time(world: &World) -> Duration {
     const UNITS_PER_WRITE: usize = 16;

@@ -1,4 +1,4 @@
-//! Appends a sequence of related episodes to a plan.
+//! Appends a sequence of related episodes to a trial.
 
 use core::time::Duration;
 

@@ -6,7 +6,8 @@
 //!
 //! - A query needs a route, so the roll call expects no answer without one.
 //! - A site is cut off while all its gateways are down, so its first host never stops for good.
-//! - A feature crosses only through a gateway that has it (rule U1d), so that host has all features.
+//! - A feature crosses only through a gateway that has it (rule U1d), so that host has all
+//!   features.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -31,9 +32,12 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Draws gateways in three trials of five, and each of the other topologies in one.
-    pub(super) fn draw(seed: u64) -> Self {
+    /// Draws a layout for a third of all trials. Three layouts in five have gateways.
+    pub(super) fn draw(seed: u64) -> Option<Self> {
         let rng = &mut Seeds::new(seed).trial_rng(TrialStream::Topologies);
+        if pick(rng, 3) != 0 {
+            return None;
+        }
         let (site_count, gateway_count) = match between(rng, 0, 4) {
             0 => (1, 0),
             1 => (*choose(rng, &[2, 2, 3]), 0),
@@ -49,11 +53,11 @@ impl Layout {
             }
         }
         let gateways = sites.iter().flat_map(|it| it.iter().take(gateway_count));
-        Self {
+        Some(Self {
             topology: Topology::new(round_robin(&sizes), gateways.copied().collect()),
             sites,
             seeds: *choose(rng, &[3, 3, 4, 5]),
-        }
+        })
     }
 
     pub(super) fn hosts(&self) -> usize {
@@ -172,20 +176,20 @@ mod tests {
     #[test]
     fn every_topology_is_drawn_often() {
         let kind = |seed| {
-            let layout = Layout::draw(seed);
-            (layout.sites.len() > 1, layout.topology.has_firewall())
+            let layout = Layout::draw(seed)?;
+            Some((layout.sites.len() > 1, layout.topology.has_firewall()))
         };
         for wanted in [(false, false), (true, false), (true, true)] {
-            let trials = (0..200).filter(|seed| kind(*seed) == wanted).count();
+            let trials = (0..600).filter(|seed| kind(*seed) == Some(wanted)).count();
             assert!(trials >= 20, "{wanted:?}: {trials}");
         }
     }
 
     #[test]
     fn gateways_are_the_only_bridges_and_every_seed_has_a_route() {
-        let trials = (0..50).map(Trial::draw_with_topology);
+        let trials = (0..150).map(Trial::draw);
         for trial in trials.filter(|it| it.topology.has_firewall()) {
-            for number in 0..trial.plan.hosts {
+            for number in 0..trial.hosts {
                 let (host, config) = (HostId::at(number), trial.config_of(number));
                 assert_eq!(config.bridge, trial.topology.gateways().contains(host));
                 assert!(config.seeds.len() >= 3, "{trial}");

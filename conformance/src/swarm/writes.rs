@@ -5,13 +5,14 @@ use core::time::Duration;
 
 use gossip_core::{Command, Key, Policy, Value};
 use rand_chacha::ChaCha8Rng;
+use serde::{Deserialize, Serialize};
 
 use super::random::choose;
 use crate::num::{count, position};
 use crate::sim::{HostId, Seeds, Stream, between, chance, nanos, pick};
 
 /// The kind of write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Target {
     /// The shared map, with this policy.
     Map(Policy),
@@ -20,7 +21,7 @@ pub enum Target {
 }
 
 /// A series of writes, determined by a seed.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Writes {
     /// The seed for keys, values and times.
     pub seed: u64,

@@ -4,7 +4,7 @@
 use core::time::Duration;
 
 use conformance::sim::{Action, HostId, Step, World};
-use conformance::swarm::Plan;
+use conformance::swarm::Trial;
 use conformance::testkit::{Cluster, MILLI, MINUTE, RecordedEvent, SECOND, host, key, value};
 use gossip_core::{Command, Config, Dissemination, Event, Standing, Value};
 
@@ -220,15 +220,15 @@ impl Watched {
         self.checks += 1;
     }
 
-    fn play(&mut self, plan: &Plan) {
-        let mut world = World::new(plan.seed, plan.delay);
-        for number in 0..plan.hosts {
+    fn play(&mut self, trial: &Trial) {
+        let mut world = World::new(trial.seed, trial.delay);
+        for number in 0..trial.hosts {
             let name = host(number).name();
-            let added = world.add(name.as_str(), plan.config.clone());
+            let added = world.add(name.as_str(), trial.config.clone());
             added.expect("a drawn configuration is valid");
         }
-        self.last = vec![None; plan.hosts];
-        for (at, action) in plan.script() {
+        self.last = vec![None; trial.hosts];
+        for (at, action) in trial.script() {
             while let Some(step) = world.step(at) {
                 self.look(&world, step);
             }
@@ -260,10 +260,8 @@ fn incremental_agreement_matches_a_full_scan_under_random_faults() {
         checks: 0,
         changes: 0,
     };
-    for seed in 1..=12 {
-        let plan = Plan::draw(seed);
-        println!("seed {seed}");
-        watched.play(&plan);
+    for trial in crate::regressions::load::<Trial>("trials", "views-converge").take(12) {
+        watched.play(&trial);
     }
     assert!(watched.checks > 10_000, "{} checks", watched.checks);
     assert!(watched.changes > 50, "{} turns", watched.changes);

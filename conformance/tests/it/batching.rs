@@ -251,13 +251,12 @@ fn a_hundred_publishers_of_documents_send_less_than_they_write() {
 #[test]
 #[ignore = "long"]
 fn swarm_trials_compress_their_writes() {
-    let trials = (40_000..41_000).map(Trial::draw);
-    let small =
-        trials.filter(|it| it.plan.hosts <= 6 && it.plan.config.compression == Compression::On);
+    let trials = (1..1000).map(Trial::draw);
+    let small = trials.filter(|it| it.hosts <= 6 && it.config.compression == Compression::On);
     let has_compressed = small.take(12).any(|mut trial| {
         let compressed = trial.run(Recording::Off);
         assert_eq!(compressed.failure, None, "{trial}");
-        trial.plan.config.compression = Compression::Off;
+        trial.config.compression = Compression::Off;
         // The capability alone changes the bytes of a run, but not the number of its datagrams.
         compressed.steps != trial.run(Recording::Off).steps
     });

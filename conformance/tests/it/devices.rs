@@ -135,31 +135,25 @@ fn the_map_crosses_datacenters_whose_bridges_are_devices() {
 #[test]
 fn the_swarm_draws_uniform_clusters_and_clusters_of_mostly_devices() {
     let devices = |trial: &Trial| {
-        let hosts = trial.hosts.iter();
+        let hosts = trial.host_settings.iter();
         hosts
             .filter(|it| it.omitted.contains(&Capability::Batches))
             .count()
     };
-    let trials: Vec<_> = (40_000..40_100).map(Trial::draw).collect();
+    let trials: Vec<_> = (1..=100).map(Trial::draw).collect();
     assert!(trials.iter().filter(|it| devices(it) == 0).count() > 50);
-    assert!(trials.iter().any(|it| 3 * devices(it) > 2 * it.hosts.len()));
+    assert!(trials.iter().any(|it| 3 * devices(it) > 2 * it.hosts));
 }
 
 #[test]
 #[ignore = "long"]
 fn random_mixtures_of_builds_converge() {
-    let is_mixed = |trial: &Trial| trial.hosts.iter().any(|it| !it.omitted.is_empty());
-    let small = (40_000..)
-        .map(Trial::draw)
-        .filter(|it| it.hosts.len() <= 10);
+    let is_mixed = |trial: &Trial| trial.host_settings.iter().any(|it| !it.omitted.is_empty());
+    let small = (2000..).map(Trial::draw).filter(|it| it.hosts <= 10);
     let failures: Vec<_> = (small.filter(is_mixed).take(30))
         .filter_map(|trial| {
             let failure = trial.run(Recording::Off).failure?;
-            Some(format!(
-                "seed {}: {}",
-                trial.plan.seed,
-                failure.describe(&trial.plan)
-            ))
+            Some(format!("seed {}: {}", trial.seed, failure.describe(&trial)))
         })
         .collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));

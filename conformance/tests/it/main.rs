@@ -80,6 +80,7 @@ mod queries;
 mod queued_heartbeats;
 mod readiness;
 mod refusals;
+mod regressions;
 mod remote_deaths;
 mod removal;
 mod repair_floods;

@@ -2,150 +2,102 @@
 //! With any one rule disabled, some schedule must fail.
 
 use conformance::map::{
-    BATCHES, Budget, CHECKPOINTS, CheckpointCoverage, EARLY_GC, EXPIRY, FOLDS, MEMBER_STATE,
-    Missing, RECLAIM, RELAY, REPAIR, REVERTS, STEPS, STORE, Score, explore, play,
+    Budget, CheckpointCoverage, Feature, Missing, Schedule, Score, Workload, explore,
 };
 
-const SCHEDULES: u64 = 1_500;
+use crate::regressions;
 
-/// The first seed of each kind of schedule.
-const KINDS: [u64; 12] = [
-    1,
-    REPAIR,
-    EARLY_GC,
-    STORE,
-    EXPIRY,
-    STEPS,
-    BATCHES,
-    RECLAIM,
-    MEMBER_STATE,
-    RELAY,
-    REVERTS,
-    FOLDS,
-];
+const SCHEDULES: u64 = 18_000;
+
+fn assert_all_pass(schedules: impl Iterator<Item = Schedule>) {
+    let score = Score::of(schedules, Missing::Nothing, true);
+    assert!(score.failures.is_empty(), "{score}");
+}
+
+fn drawn() -> impl Iterator<Item = Schedule> {
+    (1..=SCHEDULES).map(Schedule::draw)
+}
 
 #[test]
 #[ignore = "long"]
 fn replicas_converge_without_losing_or_resurrecting_writes() {
-    for seed in KINDS {
-        let tally = Score::of(seed, SCHEDULES, Missing::Nothing, true);
-        assert!(
-            tally.failures.is_empty(),
-            "{tally}\ncargo run --release -p gossip-conformance --bin map -- --seed {seed} --schedules {SCHEDULES}"
-        );
-    }
+    assert_all_pass(drawn());
 }
 
 #[test]
 #[ignore = "long"]
 fn freeing_losers_and_collecting_part_of_the_tombstones_is_safe() {
-    let score = Score::of(RECLAIM, 15, Missing::Nothing, true);
-    assert!(score.failures.is_empty(), "{score}");
+    let reclaiming = drawn().filter(|it| it.features.contains(&Feature::Reclaim));
+    assert_all_pass(reclaiming.take(15));
 }
 
 #[test]
 #[ignore = "long"]
 fn folding_changes_no_total() {
-    let score = Score::of(FOLDS, 40, Missing::Nothing, true);
-    assert!(score.failures.is_empty(), "{score}");
+    assert_all_pass(regressions::schedules("folding"));
 }
 
 #[test]
 #[ignore = "long"]
 fn deltas_that_end_at_checkpoints_are_safe() {
-    for kind in KINDS {
+    for (workload, count) in [
+        (Workload::Writes, 2000),
+        (Workload::Folds, 200),
+        (Workload::Reverts, 200),
+    ] {
         let mut seen = CheckpointCoverage::default();
-        for seed in (CHECKPOINTS + kind..).take(200) {
-            assert_eq!(seen.play(seed), None, "seed {seed}");
+        for mut schedule in drawn().filter(|it| it.workload == workload).take(count) {
+            schedule.features.insert(Feature::Checkpoints);
+            assert_eq!(seen.play(&schedule), None, "{schedule}");
         }
         let counts = [seen.steps, seen.steps_with_live_sets, seen.evictions];
-        assert!(!counts.contains(&0), "from seed {kind}: {seen:?}");
-        // The other kinds write too little to reach these cases often.
-        if (BATCHES..=RELAY).contains(&kind) {
+        assert!(!counts.contains(&0), "{workload:?}: {seen:?}");
+        // The other workloads write too little to reach these cases often.
+        if workload == Workload::Writes {
             assert!(
                 seen.steps_after_compaction > 0 && seen.fallbacks > 0,
-                "from seed {kind}: {seen:?}"
+                "{seen:?}"
             );
         }
     }
 }
 
-/// Rare schedules, grouped by the rule that they exercise.
+/// Replay a file with `map --replay FILE`.
 #[test]
 #[ignore = "long"]
 fn schedules_that_once_failed_pass() {
-    for seed in [
-        // Fragments of different writes are not combined.
-        23_466,
-        // A write may replace a value of a batch through an inherited context alone.
-        MEMBER_STATE + 12_477,
-        // Writes that a forgotten log had replaced stay deleted everywhere.
-        116_598,
-        145_937,
-        290_403,
-        // The writes of a refused log do not escape their deletes.
-        4_399,
-        // A write does not conceal that its writer has collected a delete.
-        2_632_623,
-        // A rebuilt live set raises the GC watermarks that the delta has already sent.
-        3_348_307,
-        // Superseding a tombstone deletes neither later writes, nor writes of the same millisecond,
-        // nor kept siblings.
-        50_000_083,
-        60_345_673,
-        400_332_479,
-        // Unpushed writes are dropped with the own log when a peer has pruned it.
-        EXPIRY + 71_140,
-        // A forgotten origin is not accepted again through a peer's older record of it.
-        STEPS + 92_806,
-        // A batch's value is replaced by a later write of its own writer.
-        BATCHES + 36_278,
-        BATCHES + 64_996,
-        // A delta from a snapshot does not carry what the sender wrote afterwards.
-        BATCHES + 42_566,
-        // The repair of mixed branches ends, although one has replaced a write of an earlier log.
-        REVERTS + 2_021,
-        REVERTS + 2_229,
-        // Other rare interleavings.
-        151_410,
-        606_308,
-        979_703,
-        REPAIR + 2_343,
-        REPAIR + 2_968,
-        REPAIR + 10_001_964,
-        REPAIR + 10_005_830,
-    ] {
-        assert_eq!(play(seed, Missing::Nothing), None, "seed {seed}");
-    }
+    assert_all_pass(regressions::schedules(""));
 }
 
-/// Each rule has seeds that pass with all rules enabled. At least one must fail without that rule.
+/// Each rule has schedules that pass with all rules enabled. At least one must fail without it.
 #[test]
 #[ignore = "long"]
 fn disabling_any_rule_makes_a_schedule_fail() {
-    for (missing, seeds) in SEEDS {
-        let fails = seeds.iter().any(|seed| play(*seed, missing).is_some());
-        assert!(fails, "without {} nothing failed", missing.name());
-        for seed in seeds {
-            assert_eq!(play(*seed, Missing::Nothing), None, "seed {seed}");
-        }
+    let files = Missing::ALL.map(|missing| (missing, missing.name()));
+    for (missing, name) in files
+        .into_iter()
+        .chain([(Missing::Batches, "atomic-batches")])
+    {
+        let prefix = format!("without-{name}.");
+        let fails = regressions::schedules(&prefix).any(|it| it.play(missing).is_some());
+        assert!(fails, "without {name} nothing failed");
+        assert_all_pass(regressions::schedules(&prefix));
     }
 }
 
-const SEEDS: [(Missing, &[u64]); 12] = [
-    (Missing::Lists, &[109, REPAIR + 155]),
-    (Missing::AllOrigins, &[122, REPAIR + 155]),
-    (Missing::Contexts, &[37, REPAIR + 108]),
-    (Missing::Atomic, &[16, REPAIR + 40]),
-    (Missing::Causal, &[21_506, REPAIR + 24_145]),
-    (Missing::Gaps, &[46, REPAIR + 194]),
-    (Missing::Names, &[122, REPAIR + 9_217]),
-    (Missing::Graves, &[457, REPAIR + 221]),
-    (Missing::Deaths, &[RELAY + 18]),
-    (Missing::Batches, &[STORE + 46]),
-    (Missing::Lives, &[STORE + 11]),
-    (Missing::Batches, &[BATCHES, BATCHES + 1, BATCHES + 15]),
-];
+#[test]
+#[ignore = "long"]
+fn a_failing_schedule_is_printed_as_a_shorter_one_that_still_fails() {
+    let writes = drawn().filter(|it| it.workload == Workload::Writes);
+    let score = Score::of(writes, Missing::Lists, true);
+    let (flaw, (_, shrunk)) = score.failures.first_key_value().unwrap();
+    let mut read = Schedule::parse_lines(&shrunk.to_string())
+        .unwrap()
+        .remove(0);
+    assert_eq!(read.play(Missing::Lists), Some(*flaw));
+    read.max_steps = Some(read.max_steps.unwrap() - 1);
+    assert_ne!(read.play(Missing::Lists), Some(*flaw));
+}
 
 /// Explores every state that three replicas reach with one write, delete, collection and crash, and
 /// any deltas in between. `map --explore` takes larger budgets.

@@ -4,6 +4,12 @@
 use conformance::invariant::{Deadline, SweepTimings};
 use conformance::swarm::{Procedure, ProcedureOutcome, Recording};
 
+use crate::regressions;
+
+fn saved(prefix: &str) -> impl Iterator<Item = Procedure> + use<> {
+    regressions::load("procedures", prefix)
+}
+
 fn run(procedure: &Procedure) -> ProcedureOutcome {
     let outcome = procedure.run(Recording::Off);
     let failures = procedure.describe(&outcome);
@@ -11,7 +17,7 @@ fn run(procedure: &Procedure) -> ProcedureOutcome {
     outcome
 }
 
-/// Runs a seed that was chosen to guard the speed of one mechanism. Unlike a random seed, it must
+/// Runs a procedure that guards the speed of one mechanism. Unlike a random one, it must
 /// meet the deadline itself, not only `Deadline::MAX_RATIO` times that.
 fn run_in_time(procedure: &Procedure) {
     let ratio = run(procedure).timings.ratio(Deadline::CatchUp).unwrap();
@@ -36,31 +42,29 @@ fn sweep(seeds: impl Iterator<Item = u64>) -> Vec<ProcedureOutcome> {
 #[test]
 #[ignore = "long"]
 fn restarts_replacements_and_leaves_lose_no_write_and_finish() {
-    let outcomes = sweep(1..=100);
+    let outcomes = sweep(1..=150);
     assert!(outcomes.iter().any(|it| it.successful_leaves > 0));
     assert!(outcomes.iter().any(|it| it.incomplete_leaves > 0));
 }
 
+/// Replay one with `simulate swarm --procedures --replay FILE`.
 #[test]
 #[ignore = "long"]
-fn procedures_finish_in_time_on_long_unequal_and_stream_links() {
-    sweep((Procedure::FIRST_VARIED_SEED..).take(50));
+fn saved_procedures_pass() {
+    for procedure in saved("") {
+        run(&procedure);
+    }
 }
 
-/// Each of these depends on one mechanism.
-#[cfg(feature = "encryption")]
+/// Each of these depends on one mechanism: a stream that misses the receiver's cursor, a delta that
+/// has become mostly redundant, random loss on a long path, a dropped delta whose source is asked
+/// again, compaction during a delta, a queue far longer than the probe timeout, a hand-over on a
+/// saturated uplink, a fast source that loses datagrams, or a source that was paused.
 #[test]
 #[ignore = "long"]
 fn procedures_that_strain_one_mechanism_finish_in_time() {
-    // A stream that misses the receiver's cursor, a delta that has become mostly redundant, random
-    // loss on a long path, and a dropped delta whose source is asked again.
-    for seed in [10_723, 10_526, 10_950, 10_441] {
-        run_in_time(&Procedure::draw(seed));
-    }
-    // Compaction during a delta, a queue far longer than the probe timeout, a hand-over on a
-    // saturated uplink, a fast source that loses datagrams, and a source that was paused.
-    for seed in [11_570, 11_405, 11_592, 11_686, 11_701, 11_748] {
-        run_in_time(&Procedure::draw(seed).encrypted());
+    for procedure in saved("one-mechanism-is-strained") {
+        run_in_time(&procedure);
     }
 }
 
@@ -74,21 +78,6 @@ fn procedures_lose_no_write_in_encrypted_clusters() {
 }
 
 #[test]
-#[ignore = "long"]
-fn a_restarted_node_exchanges_deltas_with_peers_whose_maps_no_longer_change() {
-    run(&Procedure::draw(374));
-    #[cfg(feature = "encryption")]
-    run(&Procedure::draw(1380).encrypted());
-}
-
-/// The only holder of a write has a full uplink, and its delta stalls for more than ten rounds.
-#[test]
-#[ignore = "long"]
-fn a_replacement_waits_for_a_member_whose_delta_stalls() {
-    run(&Procedure::draw(1_798_965_118));
-}
-
-#[test]
 fn a_procedure_is_deterministic_with_and_without_recording() {
     let procedure = Procedure::draw(2);
     let recorded = procedure.run(Recording::On);
@@ -99,26 +88,17 @@ fn a_procedure_is_deterministic_with_and_without_recording() {
 #[test]
 #[ignore = "long"]
 fn a_newcomer_on_a_slow_link_asks_one_source_at_a_time() {
-    run_in_time(&Procedure::draw(30_784));
-    #[cfg(feature = "encryption")]
-    for seed in [30_431, 30_610] {
-        run_in_time(&Procedure::draw(seed).encrypted());
+    for procedure in saved("a-newcomer-asks-one-source") {
+        run_in_time(&procedure);
     }
-}
-
-#[cfg(feature = "encryption")]
-#[test]
-#[ignore = "long"]
-fn a_resumed_holder_serves_newcomers_through_its_congested_downlink() {
-    run(&Procedure::draw(1_798_516_500_001_541).encrypted());
 }
 
 #[test]
 #[ignore = "long"]
 fn a_restarted_node_is_not_flooded_before_its_capabilities_are_known() {
-    run(&Procedure::draw(31_565));
-    #[cfg(feature = "encryption")]
-    run(&Procedure::draw(31_565).encrypted());
+    for procedure in saved("a-restarted-node-is-not-flooded") {
+        run(&procedure);
+    }
 }
 
 /// The writers push about ten times what their uplinks carry: twice over UDP, then over streams.
@@ -164,11 +144,4 @@ fn replicas_keep_advancing_under_steady_writes_on_lossy_and_slow_links() {
     for seed in (13..=16).chain([1051, 3059, 1_798_710_405]) {
         run(&Procedure::draw_steady_writes(seed).encrypted());
     }
-}
-
-#[cfg(feature = "encryption")]
-#[test]
-#[ignore = "long"]
-fn a_hand_over_finishes_behind_a_stream_queue_of_several_seconds() {
-    run(&Procedure::draw(1_798_801_903).encrypted());
 }

@@ -1,6 +1,6 @@
 //! Nodes that are reverted to a memory snapshot, or return after their logs were forgotten.
 
-use conformance::map::{Missing, REVERTS, Score};
+use conformance::map::{Missing, Schedule, Score, Workload};
 use conformance::sim::Durability;
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, host, key};
 use gossip_core::{Command, SecretKey};
@@ -192,6 +192,8 @@ fn a_restarted_node_rewrites_what_only_it_holds_of_a_forgotten_log() {
 #[test]
 #[ignore = "long"]
 fn schedules_with_reverts_and_interrupted_rewrites_pass() {
-    let score = Score::of(REVERTS, 40, Missing::Nothing, true);
+    let schedules = (100_000..).map(Schedule::draw);
+    let reverts = schedules.filter(|it| it.workload == Workload::Reverts);
+    let score = Score::of(reverts.take(40), Missing::Nothing, true);
     assert!(score.failures.is_empty(), "{score}");
 }

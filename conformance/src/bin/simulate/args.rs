@@ -394,34 +394,31 @@ pub(crate) struct Swarm {
     pub(crate) seed: Option<u64>,
     /// Run fresh seeds on all cores for this long, like 10m. Ctrl-C stops early, with the summary
     #[arg(long, value_name = "TIME", value_parser = parse::duration)]
-    #[arg(conflicts_with_all = ["seeds", "only", "shrink", "trace", "json"])]
+    #[arg(conflicts_with_all = ["seeds", "replay", "shrink", "trace", "json"])]
     pub(crate) sweep: Option<Duration>,
-    /// Run only these comma-separated episodes of the plan, to replay a shrunk failure
-    #[arg(long, value_delimiter = ',')]
-    pub(crate) only: Option<Vec<usize>>,
-    /// Draw base plans only: no extreme settings, full maps or restarts with wrong clocks
-    #[arg(long)]
-    pub(crate) base: bool,
+    /// Run a saved trial instead of seeds. With --procedures, a saved procedure
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "seed", "fleet", "steady"])]
+    pub(crate) replay: Option<PathBuf>,
+    /// Directory in which failing trials and procedures are saved
+    #[arg(long, value_name = "DIRECTORY", default_value = "target/failures")]
+    pub(crate) save: PathBuf,
     /// Run only the operator procedures: rolling restarts, replacements and leaves on slow links
-    #[arg(long, conflicts_with_all = ["base", "only"])]
+    #[arg(long)]
     pub(crate) procedures: bool,
     /// Run only fleets: an orchestrator kills, replaces and scales pods, without an operator
-    #[arg(long, conflicts_with_all = ["base", "only", "procedures"])]
+    #[arg(long, conflicts_with = "procedures")]
     pub(crate) fleet: bool,
     /// Run only writes that never pause, on lossy or slow links: every replica must keep advancing
-    #[arg(long, conflicts_with_all = ["base", "only", "procedures", "fleet"])]
+    #[arg(long, conflicts_with_all = ["procedures", "fleet"])]
     pub(crate) steady: bool,
-    /// Draw plans in the manual's topologies: one site, open routes, or a firewall with gateways
-    #[arg(long, conflicts_with_all = ["base", "procedures", "fleet", "steady"])]
-    pub(crate) topologies: bool,
     /// Maximum number of runs spent on shrinking each failure
     #[arg(long, value_name = "RUNS", default_value_t = 200)]
     pub(crate) shrink: usize,
     /// Encrypt with a shared key
     #[cfg(feature = "encryption")]
-    #[arg(long)]
+    #[arg(long, conflicts_with = "replay")]
     pub(crate) encrypt: bool,
-    /// Print the plan and a trace of the run
+    /// Print the trial and a trace of the run
     #[arg(long)]
     pub(crate) trace: bool,
     /// Number of threads [default: 1; with --sweep, one per core]
@@ -450,10 +447,6 @@ impl Swarm {
             Self {
                 procedures: true, ..
             } => " --procedures",
-            Self {
-                topologies: true, ..
-            } => " --topologies",
-            Self { base: true, .. } => " --base",
             _ => "",
         }
     }

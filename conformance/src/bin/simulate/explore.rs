@@ -2,19 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::path::Path;
 
 use conformance::invariant::{SweepTimings, Timings};
 use conformance::scenario::Report;
 use conformance::sim::Time;
 use conformance::stats::Sample;
 use conformance::swarm::{
-    Exploration, Failure, Line, NetworkFeature, Plan, Procedure, ProcedureOutcome, Recording, Trial,
+    Exploration, Failure, Line, NetworkFeature, Procedure, ProcedureOutcome, Recording, Trial,
 };
 
 use super::args::Swarm;
 use super::failures::Failures;
 use super::procedures::{self, Coverage};
 use super::runs::{self, progress};
+use super::saved;
 use super::sweep::Sweep;
 
 /// How much of a trace is printed: before the first violation, and after it.
@@ -31,12 +33,18 @@ struct Run {
 
 /// Runs all seeds and prints their results in order. Returns whether all passed.
 pub(crate) fn explore(swarm: &Swarm) -> bool {
+    if let Some(path) = &swarm.replay {
+        return replay(swarm, path).unwrap_or_else(|error| {
+            eprintln!("cannot replay {}: {error}", path.display());
+            false
+        });
+    }
     let sweep = Sweep::new(swarm);
     let bar = progress(swarm.sweep.map_or(swarm.seeds, |time| time.as_secs()));
     let mut summary = Summary::default();
     let flags = swarm.clone();
     sweep.run(
-        move |seed| run(&flags, seed),
+        move |seed| run_seed(&flags, seed),
         |run| {
             bar.suspend(|| summary.add(swarm, &run));
             bar.set_position(
@@ -50,19 +58,43 @@ pub(crate) fn explore(swarm: &Swarm) -> bool {
     summary.finish(swarm, sweep.first)
 }
 
-fn run(swarm: &Swarm, seed: u64) -> Run {
+/// Runs a saved trial or procedure. Returns whether it passed.
+fn replay(swarm: &Swarm, path: &Path) -> Result<bool, String> {
+    let run = if swarm.procedures {
+        let procedure: Procedure = saved::load(path)?;
+        run(swarm, procedure.seed(), None, Some(procedure))
+    } else {
+        let trial: Trial = saved::load(path)?;
+        run(swarm, trial.seed, Some(trial), None)
+    };
+    let mut summary = Summary::default();
+    summary.add(swarm, &run);
+    Ok(summary.finish(swarm, run.seed))
+}
+
+fn run_seed(swarm: &Swarm, seed: u64) -> Run {
+    let has_trial = !swarm.procedures && !swarm.fleet && !swarm.steady;
+    let trial = has_trial.then(|| Trial::draw(seed));
+    #[cfg(feature = "encryption")]
+    let trial = match swarm.encrypt {
+        true => trial.map(Trial::encrypted),
+        false => trial,
+    };
+    run(swarm, seed, trial, Some(procedures::draw(swarm, seed)))
+}
+
+fn run(swarm: &Swarm, seed: u64, trial: Option<Trial>, procedure: Option<Procedure>) -> Run {
     let recording = match swarm.trace {
         true => Recording::On,
         false => Recording::Off,
     };
     let mut trial_timings = Timings::default();
-    let trial = (!swarm.procedures && !swarm.fleet && !swarm.steady).then(|| {
-        let trial = draw(swarm, seed);
+    let trial = trial.map(|trial| {
         let (outcome, timings) = trial.run_timed(recording);
         trial_timings = timings;
         (trial, outcome)
     });
-    let procedure = procedures::draw(swarm, seed).map(|procedure| {
+    let procedure = procedure.map(|procedure| {
         let outcome = procedure.run(recording);
         (procedure, outcome)
     });
@@ -71,26 +103,6 @@ fn run(swarm: &Swarm, seed: u64) -> Run {
         trial,
         trial_timings,
         procedure,
-    }
-}
-
-fn draw(swarm: &Swarm, seed: u64) -> Trial {
-    let trial = if swarm.base {
-        Trial::from(Plan::draw(seed))
-    } else if swarm.topologies {
-        Trial::draw_with_topology(seed)
-    } else {
-        Trial::draw(seed)
-    };
-    #[cfg(feature = "encryption")]
-    let trial = match (swarm.encrypt, swarm.base) {
-        (true, true) => Trial::from(trial.plan.encrypted()),
-        (true, false) => trial.encrypted(),
-        (false, _) => trial,
-    };
-    match &swarm.only {
-        Some(numbers) => trial.only(numbers),
-        None => trial,
     }
 }
 
@@ -200,8 +212,8 @@ fn print_trace(setup: &impl Display, lines: &[Line]) {
 
 fn print_json(swarm: &Swarm, run: &Run) {
     let report = match (&run.trial, &run.procedure) {
-        (Some((trial, outcome)), None) => json(swarm, &trial.plan, outcome),
-        (Some((trial, outcome)), Some((procedure, result))) => json(swarm, &trial.plan, outcome)
+        (Some((trial, outcome)), None) => json(swarm, trial, outcome),
+        (Some((trial, outcome)), Some((procedure, result))) => json(swarm, trial, outcome)
             .with("procedure", procedure.kind().to_string())
             .with("procedure_violations", result.findings.len())
             .with("procedure_trace", result.trace.to_string()),
@@ -211,7 +223,7 @@ fn print_json(swarm: &Swarm, run: &Run) {
     runs::print_json(&report, &format!("seed {}", run.seed));
 }
 
-fn json(swarm: &Swarm, plan: &Plan, outcome: &Exploration) -> Report {
+fn json(swarm: &Swarm, trial: &Trial, outcome: &Exploration) -> Report {
     let violations = match &outcome.failure {
         None => 0,
         Some(Failure::Panic(_)) => 1,
@@ -219,12 +231,12 @@ fn json(swarm: &Swarm, plan: &Plan, outcome: &Exploration) -> Report {
     };
     Report::default()
         .with("scenario", "swarm".to_owned())
-        .with("nodes", plan.hosts)
-        .with("seed", plan.seed)
+        .with("nodes", trial.hosts)
+        .with("seed", trial.seed)
         .with("runs", swarm.seeds)
         .with("loss", 0.0)
-        .with("interval_s", plan.config.interval.as_secs_f64())
-        .with("episodes", plan.episodes.len())
+        .with("interval_s", trial.config.interval.as_secs_f64())
+        .with("episodes", trial.episodes.len())
         .with("virtual_s", outcome.ended.as_secs_f64())
         .with("rest_s", outcome.rest.map(|rest| rest.as_secs_f64()))
         .with("told_s", outcome.told.map(|time| time.as_secs_f64()))
@@ -234,9 +246,8 @@ fn json(swarm: &Swarm, plan: &Plan, outcome: &Exploration) -> Report {
 }
 
 fn print_failure(swarm: &Swarm, trial: &Trial, failure: &Failure) {
-    let plan = &trial.plan;
-    eprintln!("seed {} fails:", plan.seed);
-    for line in failure.describe(plan).lines().take(20) {
+    eprintln!("seed {} fails:", trial.seed);
+    for line in failure.describe(trial).lines().take(20) {
         eprintln!("  {line}");
     }
     // Shrinking takes minutes, during which a sweep could not be stopped.
@@ -246,7 +257,7 @@ fn print_failure(swarm: &Swarm, trial: &Trial, failure: &Failure) {
         }
         return;
     }
-    let (smallest, _) = trial.shrink(failure, swarm.shrink);
+    let smallest = trial.shrink(failure, swarm.shrink);
     let again = smallest.run(Recording::On);
     eprintln!("{smallest}");
     let seen = again.failure.as_ref().and_then(Failure::first_seen);
@@ -258,25 +269,9 @@ fn print_failure(swarm: &Swarm, trial: &Trial, failure: &Failure) {
         eprintln!("{:>12} {}", line.at, line.text);
     }
     if let Some(failure) = &again.failure {
-        for line in failure.describe(plan).lines().take(20) {
+        for line in failure.describe(trial).lines().take(20) {
             eprintln!("  {line}");
         }
     }
-    let numbers: Vec<String> = smallest
-        .plan
-        .numbers()
-        .iter()
-        .map(usize::to_string)
-        .collect();
-    let only = if numbers.is_empty() {
-        String::new()
-    } else {
-        format!(" --only {}", numbers.join(","))
-    };
-    let kind = swarm.kind_flag();
-    eprintln!(
-        "replay: cargo run --release -p gossip-conformance --bin simulate -- swarm --seed {} --seeds 1{only}{kind}{} --trace\n",
-        plan.seed,
-        plan.option()
-    );
+    saved::save(swarm, &format!("trial-{}", trial.seed), &smallest, "");
 }

@@ -406,17 +406,13 @@ Results over all runs (with --json, on a final line):
   runs_untold, seeds_untold    runs in which a watcher missed the time limit";
 
 pub(crate) const SWARM: &str = "\
-Each seed generates a cluster of 2 to 30 nodes, its configuration and a plan of episodes: network, \
-process and clock faults, writes and deletes, departures and returns, and malformed datagrams. All \
-faults end, and the cluster gets time to converge. Invariants are checked throughout and at the end.
+Each seed generates a trial: a cluster of 2 to 36 nodes, its configuration and its episodes. Those are \
+network, process and clock faults, writes and deletes, departures and returns, and malformed datagrams. \
+All faults end, and the cluster gets time to converge. Invariants are checked throughout and at the end. \
+In some trials only the gateways of the sites reach each other, and that firewall never heals.
 
 Each seed also generates an operator procedure, such as a rolling restart, for a second, small cluster \
-on slow links. Seeds from 10000 on add long paths, unequal members, small queues and streams. \
---procedures runs only those; --base and --only leave them out.
-
-With --topologies, a seed generates one to three sites of 2 to 12 nodes, and no procedure. In most \
-seeds only the gateways reach each other, and that firewall never heals. The plan also has outages \
-of WAN links, racks, gateways and whole sites.
+on slow links. --procedures runs only those.
 
 With --fleet, a seed generates an orchestrator instead. It kills pods for good, starts others under \
 fresh names, and scales to one and to zero. Every pod must become ready and writable by itself.
@@ -431,12 +427,12 @@ Safety and promised liveness must hold for every seed. For a deadline that no gu
 summary gives the time taken as a ratio to it. A seed fails at a ratio of 5. A range of seeds fails if \
 its p95 exceeds 1 or its p99 exceeds 2, allowing for the sampling error.
 
-A failure prints its seed, a shrunk plan that still fails, the end of the trace and the command that \
-replays it.
+A failure prints its seed, a shrunk trial that still fails and the end of the trace. It saves that \
+trial as a file, which --replay runs.
 
 Results per seed, with --json:
   scenario, seed, nodes, loss, interval_s, runs
-  episodes    number of episodes in the plan
+  episodes    number of episodes in the trial
   virtual_s   simulated duration
   rest_s      recovery time after the last fault
   steps       inputs handled by the nodes

@@ -16,6 +16,7 @@ mod parse;
 mod plot;
 mod procedures;
 mod runs;
+mod saved;
 mod sweep;
 mod table;
 mod task;

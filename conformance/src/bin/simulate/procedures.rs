@@ -7,12 +7,10 @@ use conformance::stats::Sample;
 use conformance::swarm::{Procedure, ProcedureKind, ProcedureOutcome};
 
 use super::args::Swarm;
+use super::saved;
 
-/// The procedure of a seed, or `None` if the flags select plans only.
-pub(crate) fn draw(swarm: &Swarm, seed: u64) -> Option<Procedure> {
-    if swarm.base || swarm.topologies || swarm.only.is_some() {
-        return None;
-    }
+/// The procedure of a seed.
+pub(crate) fn draw(swarm: &Swarm, seed: u64) -> Procedure {
     let procedure = match swarm {
         Swarm { fleet: true, .. } => Procedure::draw_fleet(seed),
         Swarm { steady: true, .. } => Procedure::draw_steady_writes(seed),
@@ -20,9 +18,9 @@ pub(crate) fn draw(swarm: &Swarm, seed: u64) -> Option<Procedure> {
     };
     #[cfg(feature = "encryption")]
     if swarm.encrypt {
-        return Some(procedure.encrypted());
+        return procedure.encrypted();
     }
-    Some(procedure)
+    procedure
 }
 
 /// The JSON line of a seed under `--procedures`, `--fleet` or `--steady`.
@@ -51,14 +49,18 @@ pub(crate) fn print_failure(swarm: &Swarm, procedure: &Procedure, outcome: &Proc
     for line in procedure.describe(outcome).lines().take(20) {
         eprintln!("  {line}");
     }
-    let kind = match swarm.kind_flag() {
-        "" => " --procedures",
-        flag => flag,
-    };
-    let flags = swarm.encrypt_flag();
-    if !swarm.trace {
-        eprintln!(
-            "replay: cargo run --release -p gossip-conformance --bin simulate -- swarm{kind} --seed {seed} --seeds 1{flags} --trace\n"
+    if swarm.trace {
+        return;
+    }
+    if swarm.fleet || swarm.steady {
+        let (kind, flags) = (swarm.kind_flag(), swarm.encrypt_flag());
+        saved::print_replay(&format!("{kind} --seed {seed} --seeds 1{flags}"));
+    } else {
+        saved::save(
+            swarm,
+            &format!("procedure-{seed}"),
+            procedure,
+            " --procedures",
         );
     }
 }

@@ -10,9 +10,9 @@ use rand_chacha::ChaCha8Rng;
 
 use super::{Datagram, Replica};
 use crate::map::truth::Knowledge;
-use crate::map::{Flaw, Missing, Replicas};
+use crate::map::{Flaw, Missing, Replicas, Schedule};
 
-/// How often schedules with [`CHECKPOINTS`](crate::map::CHECKPOINTS) have reached each case.
+/// How often schedules with checkpoints have reached each case.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct CheckpointCoverage {
@@ -29,9 +29,9 @@ pub struct CheckpointCoverage {
 }
 
 impl CheckpointCoverage {
-    /// Runs the schedule of a seed and adds its counts. Returns the failure, if any.
-    pub fn play(&mut self, seed: u64) -> Option<Flaw> {
-        let mut world = Replicas::draw(seed, Missing::Nothing);
+    /// Runs a schedule and adds its counts. Returns the failure, if any.
+    pub fn play(&mut self, schedule: &Schedule) -> Option<Flaw> {
+        let mut world = Replicas::new(schedule, Missing::Nothing);
         let coverage = world.checkpoints.clone().unwrap_or_default();
         coverage.replace(*self);
         let flaw = world.play();

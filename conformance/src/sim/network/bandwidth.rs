@@ -25,6 +25,7 @@ const HEADER_BYTES: u64 = 28;
 ///     .start();
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Bandwidth {
     /// The sending rate in bytes per second, or `None` for no limit.

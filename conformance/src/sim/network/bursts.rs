@@ -13,6 +13,7 @@ use crate::sim::time::Time;
 /// States last for exponentially distributed times, not for a number of datagrams. As in a real
 /// network, a short burst can therefore fall between two heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 pub struct Bursts {
     /// The mean duration of the good state.
     pub good: Duration,

@@ -11,6 +11,7 @@ use crate::sim::time::nanos;
 
 /// A distribution of one-way delays: uniform between two bounds, with an optional heavy tail.
 #[derive(Clone, Copy, Debug, PartialEq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 pub struct Delay {
     low: u64,
     high: u64,
@@ -19,6 +20,7 @@ pub struct Delay {
 
 /// A heavy tail of additional delay, with a truncated Pareto distribution.
 #[derive(Clone, Copy, Debug, PartialEq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 pub struct Tail {
     /// The probability that a datagram is in the tail.
     pub probability: f64,

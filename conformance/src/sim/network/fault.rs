@@ -9,6 +9,7 @@ use crate::sim::hosts::{HostId, HostSet};
 
 /// A network fault.
 #[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 pub struct Fault {
     /// The affected datagrams.
     pub scope: Scope,
@@ -18,6 +19,7 @@ pub struct Fault {
 
 /// The datagrams that a fault affects.
 #[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 pub enum Scope {
     /// All of them.
     Everywhere,
@@ -35,6 +37,7 @@ pub enum Scope {
 
 /// What happens to the affected datagrams.
 #[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 pub enum Effect {
     /// All are lost.
     Cut,

@@ -8,6 +8,7 @@ use crate::sim::seeds::{Seeds, Stream, chance, pick};
 
 /// A constant pattern of broken links between hosts.
 #[derive(Clone, Copy, Debug, PartialEq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 pub enum Links {
     /// One host can send but not receive.
     Deaf,

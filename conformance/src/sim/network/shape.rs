@@ -22,6 +22,7 @@ use crate::sim::hosts::HostId;
 ///     .start();
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Shape {
     /// How the source address is chosen, in each IP version.
@@ -32,6 +33,7 @@ pub struct Shape {
 
 /// How the source address of a datagram is chosen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Source {
     /// The host has one address.
@@ -46,6 +48,7 @@ pub enum Source {
 
 /// The behaviour of a NAT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Nat {
     /// Whether each destination gets its own source port.
@@ -62,6 +65,7 @@ pub struct Nat {
 
 /// The IP versions of a host. It cannot send to an address of a version that it lacks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Stack {
     /// IPv4 only.

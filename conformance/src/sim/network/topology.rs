@@ -15,6 +15,7 @@ const LOCAL_SEEDS: usize = 3;
 /// exchange traffic with other sites. A site without gateways has no firewall. The default is one
 /// site.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Topology {
     sites: Vec<u32>,

@@ -74,6 +74,7 @@ pub struct Step {
 
 /// How all simulated applications answer queries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
 pub struct Answers {
     /// The delay before the answer.
     pub after: Duration,

@@ -20,7 +20,6 @@ use crate::swarm::equal_reads::EqualReads;
 use crate::swarm::final_crash::FinalCrash;
 use crate::swarm::hosts::Liveness;
 use crate::swarm::outcome::{Exploration, Failure, Line, Recording};
-use crate::swarm::plan::Plan;
 use crate::swarm::sustained::{LatencyTracker, Sustained, stepping_time};
 use crate::swarm::trace_text::with_names;
 use crate::swarm::trial::Trial;
@@ -79,10 +78,10 @@ struct InputRate {
 }
 
 impl InputRate {
-    fn of(plan: &Plan) -> Self {
+    fn of(trial: &Trial) -> Self {
         Self {
-            interval: plan.config.interval,
-            limit: MAX_INPUTS_PER_INTERVAL.saturating_mul(count(plan.hosts)),
+            interval: trial.config.interval,
+            limit: MAX_INPUTS_PER_INTERVAL.saturating_mul(count(trial.hosts)),
             began: Time::default(),
             inputs: 0,
         }
@@ -101,16 +100,15 @@ impl InputRate {
 
 impl Player {
     fn new(trial: &Trial, recording: Recording) -> Self {
-        let plan = &trial.plan;
-        let mut world = World::new(plan.seed, plan.delay);
+        let mut world = World::new(trial.seed, trial.delay);
         world.set_scrutiny(Scrutiny::Views);
         world.event_checker().relax_deadline();
-        world.set_answers(Some(plan.answers.clone()));
-        for host in 0..plan.hosts {
+        world.set_answers(Some(trial.answers.clone()));
+        for host in 0..trial.hosts {
             let id = world
                 .add(HostId::at(host).name().as_str(), trial.config_of(host))
-                .expect("plans draw configurations that work");
-            if let Some(own) = trial.hosts.get(host) {
+                .expect("the configuration of a trial is valid");
+            if let Some(own) = trial.host_settings.get(host) {
                 world.set_map_step(id, own.map_step);
                 world.set_sleeps(id, own.sleeps);
                 world.build_without(id, &own.omitted);
@@ -118,7 +116,7 @@ impl Player {
                 world.set_shape(id, own.shape);
                 world.set_stale_dns(id, own.stale_dns_until.unwrap_or(Time::START));
             }
-            if plan.config.trust_refusals {
+            if trial.config.trust_refusals {
                 let refusals = match host % 4 {
                     1 => Refusals::Always,
                     3 => Refusals::Never,
@@ -126,7 +124,7 @@ impl Player {
                 };
                 world.set_refusals(id, refusals);
             }
-            if let Some(durability) = plan.disks {
+            if let Some(durability) = trial.disks {
                 world.equip(id, Disk::new(durability));
             }
         }
@@ -139,49 +137,46 @@ impl Player {
             rest: None,
             detection_time: None,
             timings: Timings::default(),
-            input_rate: InputRate::of(plan),
+            input_rate: InputRate::of(trial),
         }
     }
 
     fn play(&mut self, trial: &Trial) {
-        let plan = &trial.plan;
-        for (at, action) in plan.script() {
+        for (at, action) in trial.script() {
             self.run(at);
             self.perform(action);
         }
-        self.run(plan.ends);
+        self.run(trial.ends);
         if trial.liveness == Liveness::None {
             return self.check_safety();
         }
-        self.converge(plan.convergence_timeout());
-        // On a plain network this would shift the rest of the run, which regression seeds rely on.
-        let is_plain = trial.network_features().is_empty() && !trial.topology.has_firewall();
-        if self.findings.is_empty() && !is_plain {
+        self.converge(trial.convergence_timeout());
+        if self.findings.is_empty() && trial.roll_call {
             self.check_queries();
         }
         if trial.liveness == Liveness::Eventual {
             return;
         }
-        if let Some(sustained) = &plan.sustained
+        if let Some(sustained) = &trial.sustained
             && self.findings.is_empty()
         {
-            self.check_sustained_load(plan, sustained);
+            self.check_sustained_load(trial, sustained);
             let rest = self.rest;
-            self.converge(plan.convergence_timeout());
+            self.converge(trial.convergence_timeout());
             self.rest = rest;
         }
-        if let Some(missing) = plan.links
+        if let Some(missing) = trial.links
             && self.findings.is_empty()
         {
-            self.check_broken_links(plan, missing);
+            self.check_broken_links(trial, missing);
             let rest = self.rest;
-            self.converge(plan.convergence_timeout());
+            self.converge(trial.convergence_timeout());
             self.rest = rest;
         }
-        if let Some(death) = &plan.last_death
+        if let Some(death) = &trial.last_death
             && self.findings.is_empty()
         {
-            self.check_final_crash(plan, death);
+            self.check_final_crash(trial, death);
         }
         if let Some(crash) = &trial.impaired_crash
             && self.findings.is_empty()
@@ -209,9 +204,9 @@ impl Player {
     }
 
     /// Crashes one more node, and checks that all others report it in time.
-    fn check_final_crash(&mut self, plan: &Plan, death: &FinalCrash) {
+    fn check_final_crash(&mut self, trial: &Trial, death: &FinalCrash) {
         self.run(self.world.now() + death.quiet);
-        let Some(victim) = final_crash::victim(&self.world, plan.seed) else {
+        let Some(victim) = final_crash::victim(&self.world, trial.seed) else {
             return;
         };
         let mut pending = PendingDetection::of(&self.world, victim, Duration::ZERO);
@@ -238,14 +233,14 @@ impl Player {
     }
 
     /// Breaks links for a long time, and checks that views stabilise.
-    fn check_broken_links(&mut self, plan: &Plan, missing: Links) {
-        let site = |host: usize| narrow(plan.places.get(host).copied().unwrap_or(0));
-        let faults = missing.faults(plan.hosts, site, Seeds::new(plan.seed));
-        let ids = || (0..narrow(plan.hosts)).map(|number| FaultId::new(u32::MAX - 1 - number));
+    fn check_broken_links(&mut self, trial: &Trial, missing: Links) {
+        let site = |host: usize| narrow(trial.places.get(host).copied().unwrap_or(0));
+        let faults = missing.faults(trial.hosts, site, Seeds::new(trial.seed));
+        let ids = || (0..narrow(trial.hosts)).map(|number| FaultId::new(u32::MAX - 1 - number));
         for (id, fault) in ids().zip(faults) {
             self.world.perform(Action::Set(id, fault));
         }
-        let interval = plan.config.interval;
+        let interval = trial.config.interval;
         let settling = interval.saturating_mul(links::SETTLE_INTERVALS);
         let stable = interval.saturating_mul(links::STABLE_INTERVALS);
         let mut settled = self.world.now() + settling;
@@ -273,7 +268,7 @@ impl Player {
                 break;
             }
             // An update from a member must not change its status in any view.
-            writer = (writer + 1) % plan.hosts;
+            writer = (writer + 1) % trial.hosts;
             let host = HostId::at(writer);
             for command in links::update(&self.world, host, next) {
                 if let Some(step) = self.world.perform(Action::Command(host, command)) {
@@ -287,7 +282,7 @@ impl Player {
     }
 
     /// Runs a sustained load on a connected, lossy network, and checks the replication latency.
-    fn check_sustained_load(&mut self, plan: &Plan, sustained: &Sustained) {
+    fn check_sustained_load(&mut self, trial: &Trial, sustained: &Sustained) {
         let truth = self.world.truth();
         let hosts = self.world.hosts().iter();
         let live = hosts.filter(|host| truth.is_live(host.node_id()));
@@ -332,9 +327,9 @@ impl Player {
                 break;
             }
         }
-        let until = self.world.now() + bound * Deadline::MAX_RATIO + plan.config.interval;
+        let until = self.world.now() + bound * Deadline::MAX_RATIO + trial.config.interval;
         while !tracker.is_all_read() && tracker.late.is_none() && self.world.now() < until {
-            let next = self.world.now() + plan.config.interval / 4;
+            let next = self.world.now() + trial.config.interval / 4;
             self.read(&mut tracker, next);
         }
         self.world.perform(Action::Mend(fault));

@@ -46,7 +46,7 @@ pub(super) fn procedure(seed: u64) -> Procedure {
         value_size,
         period: choose(rng, &[None, Some(1), Some(4)]).map(|writes| config.interval / writes),
     };
-    let is_varied = seed >= Procedure::FIRST_VARIED_SEED;
+    let is_varied = chance(rng, 0.5);
     if is_varied && chance(rng, 0.15) {
         // Enough for a window to open on a long path.
         (load.keys, load.value_size) = (6, 100_000);
@@ -242,8 +242,8 @@ mod tests {
     }
 
     #[test]
-    fn varied_seeds_cover_long_paths_on_both_transports() {
-        let seeds = (Procedure::FIRST_VARIED_SEED..).take(200);
+    fn procedures_cover_long_paths_on_both_transports() {
+        let seeds = 1..=2000;
         let drawn: Vec<Links> = seeds.map(|seed| procedure(seed).links).collect();
         assert!(drawn.iter().all(|it| it.max_rtt() <= 800 * MILLI));
         for kind in [(false, false), (false, true), (true, false), (true, true)] {

@@ -1,9 +1,9 @@
 //! Draws the network of a procedure: delays, rates, queues, loss and the transport.
 //!
-//! The slowest links need 3 to 20 intervals to carry the map, so transfers overlap the steps. The
-//! seed range selects the kind of network:
+//! The slowest links need 3 to 20 intervals to carry the map, so transfers overlap the steps. Each
+//! kind of network is equally likely:
 //!
-//! | | Seeds below 10,000 | Seeds from 10,000 |
+//! | | Short | Varied |
 //! |---|---|---|
 //! | Map | 50 to 200 kB | 50 to 600 kB |
 //! | RTT | Up to 40 ms | Up to 800 ms and 0.8 intervals, between all nodes or to one distant node |
@@ -15,6 +15,7 @@ use core::fmt;
 use core::time::Duration;
 
 use rand_chacha::ChaCha8Rng;
+use serde::{Deserialize, Serialize};
 
 use crate::sim::network::{Bandwidth, Delay};
 use crate::sim::{HostId, chance, nanos, pick};
@@ -28,7 +29,7 @@ const MIN_BYTES_PER_INTERVAL: u64 = 12_000;
 const DATAGRAM_BYTES: u64 = 1400;
 
 /// The links of all hosts.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Links {
     /// The access link of each host.
     pub(super) bandwidths: Vec<Bandwidth>,
@@ -59,7 +60,7 @@ impl Demand {
 
 impl Links {
     /// Datagram links with an RTT of up to 40 ms and queues of at least eight datagrams, without
-    /// loss. Regression seeds depend on the order of these draws.
+    /// loss.
     pub(super) fn short(rng: &mut ChaCha8Rng, demand: Demand) -> Self {
         let rate = demand.min_rate(rng);
         let queue = time_for(8, rate).max(demand.interval / *choose(rng, &[1, 2, 5]));

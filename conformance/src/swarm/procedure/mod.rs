@@ -1,6 +1,6 @@
 //! Operator procedures on slow links: rolling restarts, rolling replacements and leaves.
 //!
-//! A [`Plan`](super::Plan) injects faults at fixed times. A procedure instead starts each step as
+//! A [`Trial`](super::Trial) injects faults at fixed times. A procedure instead starts each step as
 //! soon as the nodes report that the previous one is done, while transfers may still be running.
 
 mod draw;
@@ -15,6 +15,7 @@ use core::fmt;
 use core::time::Duration;
 
 use gossip_core::Config;
+use serde::{Deserialize, Serialize};
 
 use super::outcome::Recording;
 use super::trace_text;
@@ -39,11 +40,12 @@ const AMPLE_LEAVE_INTERVALS: u32 = 300;
 ///
 /// assert_eq!(Procedure::draw(1).run(Recording::Off).findings, []);
 /// ```
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Procedure {
     seed: u64,
     kind: ProcedureKind,
     /// The settings of all nodes, except for their seeds.
+    #[serde(with = "super::file::config")]
     config: Config,
     /// The seed nodes of each host: first of the founding members, then of those that join later.
     seeds: Vec<Vec<HostId>>,
@@ -53,13 +55,15 @@ pub struct Procedure {
     load: Load,
     steps: Vec<Step>,
     /// The orchestrator that takes the place of `seeds` and `steps`.
+    #[serde(skip)]
     fleet: Option<Fleet>,
     /// The writes that take the place of `steps`.
+    #[serde(skip)]
     steady_writes: Option<SteadyWrites>,
 }
 
 /// What the operator does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ProcedureKind {
     /// Each node in turn leaves and starts again under its name.
@@ -81,7 +85,7 @@ pub enum ProcedureKind {
 }
 
 /// One step of a procedure. The next one starts when it has finished.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Step {
     Start(HostId),
     /// Writes about this many bytes at once.
@@ -100,20 +104,17 @@ enum Step {
 }
 
 impl Procedure {
-    /// Seeds from this one on draw long paths, unequal members, small queues and stream links.
-    pub const FIRST_VARIED_SEED: u64 = 10_000;
-
     /// Draws a procedure, its cluster, its links and its writes.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         draw::procedure(seed)
     }
 
-    /// Draws a fleet: an orchestrator kills pods for good, starts others under fresh names, overlaps
-    /// rollouts, and scales to one and to zero.
+    /// Draws a fleet: an orchestrator kills pods for good, starts others under fresh names,
+    /// overlaps rollouts, and scales to one and to zero.
     ///
-    /// A run also checks that every pod becomes ready and accepts writes without an operator, unless
-    /// no pod is ready and a stopped one held shared keys that the others lack.
+    /// A run also checks that every pod becomes ready and accepts writes without an operator,
+    /// unless no pod is ready and a stopped one held shared keys that the others lack.
     #[must_use]
     pub fn draw_fleet(seed: u64) -> Self {
         fleet::draw(seed)

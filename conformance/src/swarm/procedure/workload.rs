@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use gossip_core::{Command, Key, Node, Policy, Value};
 use rand_chacha::ChaCha8Rng;
+use serde::{Deserialize, Serialize};
 
 use crate::invariant::{Change, Reads};
 
@@ -18,7 +19,7 @@ const TTL: Duration = Duration::from_secs(20);
 const MAX_BACKGROUND_VALUE: u64 = 200;
 
 /// The size of the map and the rate of writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Load {
     /// The number of keys that are written before the first step.
     pub(super) keys: u64,

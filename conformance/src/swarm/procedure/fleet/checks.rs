@@ -28,7 +28,7 @@ impl Orchestrator<'_, '_> {
         for host in self.staying().collect::<Vec<_>>() {
             let names_cause = !self.node(host).missing_map_holders().is_empty();
             is_excused &= names_cause;
-            if self.is_ready(host) || absent.is_some() && names_cause {
+            if self.is_ready(host) || (absent.is_some() && names_cause) {
                 self.pod_mut(host).waits_since = now;
             }
             let waited = now.since(self.pod(host).waits_since.max(self.last_change));
@@ -55,8 +55,8 @@ impl Orchestrator<'_, '_> {
         Ok(())
     }
 
-    /// A stopped pod that excuses a wait: no pod is ready, and it held a shared write that no running
-    /// pod has. Pods of an earlier cluster, that no waiting pod knows, do not count.
+    /// A stopped pod that excuses a wait: no pod is ready, and it held a shared write that no
+    /// running pod has. Pods of an earlier cluster, that no waiting pod knows, do not count.
     fn awaited_holder(&self) -> Option<HostId> {
         if self.staying().any(|host| self.is_ready(host)) {
             return None;
@@ -113,8 +113,8 @@ impl Orchestrator<'_, '_> {
             let write = self.writes.get(it.index)?;
             let number = self.missing(write, &reads)?;
             let has_it = |peer| write.is_known_to(self.node(peer));
-            let is_promised = it.was_holder_ready && self.is_ready(it.holder)
-                || it.was_confirmed && self.ready_peers(host).all(has_it);
+            let is_promised = (it.was_holder_ready && self.is_ready(it.holder))
+                || (it.was_confirmed && self.ready_peers(host).all(has_it));
             (is_promised && self.is_peer(host, it.holder)).then(|| MissingWrite::WhileSynced {
                 key: write.key.clone(),
                 write: number,
@@ -177,8 +177,8 @@ impl Orchestrator<'_, '_> {
         self.base.report_missing(host, lost);
     }
 
-    /// Checks that every pod reads each write that a surviving pod has ever received, and the member
-    /// state of the ready pods.
+    /// Checks that every pod reads each write that a surviving pod has ever received, and the
+    /// member state of the ready pods.
     pub(super) fn check_converged(&mut self) {
         self.record_holders();
         let hosts: Vec<HostId> = self.staying().collect();

@@ -1,0 +1,126 @@
+//! The JSON form in which trials and procedures are saved as regression tests.
+//!
+//! Each field has a line, and so does each episode, step and host. Times are in nanoseconds. Text
+//! that ends in filler is abbreviated: `{"text": "a", "fill": ".", "times": 99}`.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+/// The shortest filler that is abbreviated.
+const MIN_FILLER: usize = 40;
+
+/// Writes a [`Trial`](super::Trial), or a procedure of [`Procedure::draw`](super::Procedure::draw).
+#[must_use]
+pub fn to_json(case: &impl Serialize) -> String {
+    let mut tree = serde_json::to_value(case).expect("all keys are strings");
+    abbreviate(&mut tree);
+    let fields = tree.as_object().expect("a struct is an object");
+    let lines: Vec<String> = fields.iter().map(format_field).collect();
+    format!("{{\n{}\n}}\n", lines.join(",\n"))
+}
+
+/// Reads what [`to_json`] has written.
+///
+/// # Errors
+/// If the text is not JSON, or a field is missing or invalid.
+pub fn from_json<T: DeserializeOwned>(text: &str) -> serde_json::Result<T> {
+    let mut tree = serde_json::from_str(text)?;
+    expand(&mut tree);
+    serde_json::from_value(tree)
+}
+
+fn format_field((name, value): (&String, &Value)) -> String {
+    match value.as_array() {
+        Some(items) if items.iter().any(Value::is_object) => {
+            let lines: Vec<String> = items.iter().map(|item| format!("    {item}")).collect();
+            format!("  \"{name}\": [\n{}\n  ]", lines.join(",\n"))
+        }
+        _ => format!("  \"{name}\": {value}"),
+    }
+}
+
+fn abbreviate(tree: &mut Value) {
+    match tree {
+        Value::Array(items) => items.iter_mut().for_each(abbreviate),
+        Value::Object(fields) => fields.values_mut().for_each(abbreviate),
+        Value::String(whole) => {
+            let Some(fill) = whole.chars().next_back().filter(char::is_ascii) else {
+                return;
+            };
+            let text = whole.trim_end_matches(fill);
+            let times = whole.len() - text.len();
+            if times >= MIN_FILLER {
+                *tree = json!({"text": text, "fill": fill, "times": times});
+            }
+        }
+        _ => {}
+    }
+}
+
+fn expand(tree: &mut Value) {
+    if let Some(whole) = expanded_text(tree) {
+        *tree = Value::String(whole);
+    }
+    match tree {
+        Value::Array(items) => items.iter_mut().for_each(expand),
+        Value::Object(fields) => fields.values_mut().for_each(expand),
+        _ => {}
+    }
+}
+
+fn expanded_text(tree: &Value) -> Option<String> {
+    let text = tree.get("text")?.as_str()?;
+    let fill = tree.get("fill")?.as_str()?;
+    let times = u16::try_from(tree.get("times")?.as_u64()?).ok()?;
+    Some(format!("{text}{}", fill.repeat(times.into())))
+}
+
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// The settings that differ from [`Config::lan`](gossip_core::Config::lan), for `#[serde(with)]`.
+pub(super) mod config {
+    use gossip_core::Config;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+    use serde_json::{Map, Value};
+
+    /// The one setting that the core's own form lacks.
+    const DIAGNOSTICS: &str = "answer_diagnostics";
+
+    pub(in crate::swarm) fn serialize<S: Serializer>(
+        config: &Config,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        let defaults = table(&Config::lan()).map_err(ser::Error::custom)?;
+        let mut fields = table(config).map_err(ser::Error::custom)?;
+        // If `large_datagrams` is missing, it depends on the other settings.
+        fields.retain(|name, value| name == "large_datagrams" || defaults.get(name) != Some(value));
+        // The core redacts keys. Those of the swarm are 32 times the byte 7, 8, and so on.
+        if let Some(Value::Array(keys)) = fields.get_mut("keys") {
+            for (key, byte) in keys.iter_mut().zip(7_u8..) {
+                *key = format!("{byte:02x}").repeat(32).into();
+            }
+        }
+        fields.serialize(to)
+    }
+
+    pub(in crate::swarm) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Config, D::Error> {
+        let mut fields = Map::deserialize(from)?;
+        let diagnostics = fields.remove(DIAGNOSTICS);
+        let mut config = Config::deserialize(Value::Object(fields)).map_err(de::Error::custom)?;
+        if let Some(value) = diagnostics {
+            config.answer_diagnostics = bool::deserialize(value).map_err(de::Error::custom)?;
+        }
+        Ok(config)
+    }
+
+    fn table(config: &Config) -> serde_json::Result<Map<String, Value>> {
+        let mut fields = Map::deserialize(serde_json::to_value(config)?)?;
+        fields.insert(DIAGNOSTICS.to_owned(), config.answer_diagnostics.into());
+        Ok(fields)
+    }
+}
