@@ -62,7 +62,7 @@ class Node:
         self.write(b"\x00", pack_address(self.address))
         self.write(b"\x01", name.encode())
         self.write(b"\x09", b"\0" + settings_digest(neighbours=0))  # I20a: it does not vote
-        self.write(b"\x0b", b"\x20")  # I1: it has no shared map
+        self.write(b"\x0b", b"\x20\x00\x01")  # I1: it has no shared map
         self.write(b"\x02", b"\0")
 
     # Its own log

@@ -224,8 +224,8 @@ pub use crate::serde_repr::config::{Preset, ProtocolTable, parse_duration};
 #[cfg(feature = "map")]
 pub use node::ReplicationWait;
 pub use node::{
-    Agreement, Broadcast, Heartbeats, Member, MemberSnapshot, Node, Readiness, Shown, Standing,
-    Status, Transmit, Vote,
+    Agreement, Broadcast, Heartbeats, Member, MemberSnapshot, Node, OutdatedCluster, Readiness,
+    Shown, Standing, Status, Transmit, Vote,
 };
 #[cfg(feature = "std")]
 pub use node::{MAX_REJECTED_SENDERS, RejectReason, Rejection};

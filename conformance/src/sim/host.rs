@@ -263,8 +263,7 @@ impl Host {
     /// Whether its node is built with the shared map.
     #[must_use]
     pub fn has_map(&self) -> bool {
-        use Capability::{Batches, LargeWrites, MemberState};
-        !(self.omitted.iter()).any(|it| matches!(it, Batches | LargeWrites | MemberState))
+        !self.omitted.contains(&Capability::Map)
     }
 
     /// Its number.

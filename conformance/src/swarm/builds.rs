@@ -12,7 +12,7 @@ use crate::sim::{Seeds, TrialStream, chance};
 
 /// One capability of each optional feature.
 const FEATURES: [Capability; 4] = [
-    Capability::Batches,
+    Capability::Map,
     Capability::BroadcastChannel,
     Capability::Messages,
     Capability::QueryRefusals,

@@ -179,6 +179,12 @@ impl Cluster {
         self.start(number);
     }
 
+    /// Restarts a process as a build without these capabilities, or with all if there are none.
+    pub fn restart_without(&mut self, number: usize, omitted: &[gossip_core::Capability]) {
+        self.world.build_without(host(number), omitted);
+        self.restart(number);
+    }
+
     /// Pauses a process.
     pub fn pause(&mut self, number: usize) {
         self.act(Action::Pause(host(number)));

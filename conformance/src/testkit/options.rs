@@ -10,6 +10,14 @@ use crate::num::{narrow, position};
 use crate::sim::network::{Bandwidth, Delay, Effect, Scope, Shape, Topology, round_robin};
 use crate::sim::{Disk, Durability, HostSet, Time, World};
 
+/// The capabilities that a device omits.
+const FEATURES: [Capability; 4] = [
+    Capability::Messages,
+    Capability::QueryRefusals,
+    Capability::Map,
+    Capability::BroadcastChannel,
+];
+
 /// How long a cluster may take to converge after its warm-up.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -221,7 +229,7 @@ impl Options {
         }
         cluster.world.set_topology(topology);
         for number in self.devices {
-            cluster.world.build_without(host(number), Capability::ALL);
+            cluster.world.build_without(host(number), &FEATURES);
         }
         for (number, shape) in self.shapes {
             cluster.world.set_shape(host(number), shape);

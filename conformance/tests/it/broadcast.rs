@@ -4,8 +4,10 @@
 use core::time::Duration;
 
 use conformance::sim::network::{Effect, Scope};
-use conformance::testkit::{Cluster, MILLI, Options, SECOND, host, key, value};
-use gossip_core::{Command, CommandError, Config, Dissemination, Event, Generation, Status};
+use conformance::testkit::{Cluster, MILLI, Options, SECOND, key, value};
+use gossip_core::{
+    Capability, Command, CommandError, Config, Dissemination, Event, Generation, Status,
+};
 
 /// A cluster whose broadcasts expire after half a minute.
 fn short_ttl(nodes: usize) -> Options {
@@ -27,8 +29,9 @@ impl Path {
         println!("path: {self:?}");
         let mut cluster = options.form();
         if matches!(self, Self::Log) {
-            cluster.world.withdraw_capabilities(host(0));
+            cluster.restart_without(0, &[Capability::BroadcastChannel]);
             cluster.pass(5 * SECOND);
+            cluster.take_events();
         }
         cluster
     }

@@ -4,7 +4,7 @@
 use conformance::forge::{Body, Known};
 use conformance::scenario::{Broadcasts, Clock, Figure, Report, Setup};
 use conformance::sim::network::{Effect, Nat, Scope, Shape};
-use conformance::testkit::{Cluster, Loopback, MILLI, MINUTE, SECOND, address, host, key, value};
+use conformance::testkit::{Cluster, Loopback, MILLI, MINUTE, SECOND, address, key, value};
 use gossip_core::{Capability, Command, CommandError, Config, Event};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
@@ -203,11 +203,11 @@ fn a_leave_waits_until_a_burst_is_pushed() {
 }
 
 #[test]
-fn an_old_member_is_reported_once_the_channel_was_used() {
+fn a_member_without_the_channel_is_reported_once_the_channel_was_used() {
     let mut cluster = Cluster::of(3).form();
     send_many(&mut cluster, 0, 1);
     cluster.pass(SECOND);
-    cluster.world.withdraw_capabilities(host(2));
+    cluster.restart_without(2, &[Capability::BroadcastChannel]);
     cluster.pass(5 * SECOND);
     let is_report = |event: &Event| {
         matches!(
@@ -243,10 +243,10 @@ fn random_faults_and_changes_of_path_keep_order_and_lose_nothing_unexpired() {
                 0 => cluster.cut_off([node]),
                 1 => cluster.disturb(Scope::Everywhere, Effect::Loss(0.3)),
                 2 | 3 => cluster.heal(),
-                4 => cluster.restart(old),
+                4 => cluster.restart_without(old, &[]),
                 5 => {
                     old = node;
-                    cluster.world.withdraw_capabilities(host(old));
+                    cluster.restart_without(old, &[Capability::BroadcastChannel]);
                 }
                 // The log may be full.
                 _ => (0..below(8)).for_each(|_| _ = send(&mut cluster, node)),
@@ -307,15 +307,12 @@ fn retention_is_bounded_and_spares_a_quiet_sender() {
 
 #[test]
 #[ignore = "long"]
-fn order_holds_while_an_old_member_comes_and_goes() {
+fn order_holds_while_a_member_without_the_channel_comes_and_goes() {
     let mut cluster = Cluster::of(5).form();
     cluster.disturb(Scope::Everywhere, Effect::Loss(0.3));
     let mut sent = 0;
-    for is_old in [true, false, true, false] {
-        match is_old {
-            true => cluster.world.withdraw_capabilities(host(4)),
-            false => cluster.restart(4),
-        }
+    for omitted in [&[Capability::BroadcastChannel][..], &[]].repeat(2) {
+        cluster.restart_without(4, omitted);
         for _ in 0..30 {
             send_many(&mut cluster, 0, 1);
             sent += 1;
@@ -332,10 +329,16 @@ fn order_holds_while_an_old_member_comes_and_goes() {
 
 #[test]
 fn a_broadcast_in_the_log_waits_for_earlier_ones_on_the_channel() {
-    let mut cluster = Cluster::of(3).form();
+    let mut cluster = Cluster::of(4).form();
     cluster.cut_off([1]);
     send_many(&mut cluster, 0, 2);
-    cluster.world.withdraw_capabilities(host(0));
+    cluster.restart_without(3, &[Capability::BroadcastChannel]);
+    cluster.until(SECOND, |cluster| {
+        let mut lacking = cluster
+            .node(0)
+            .members_without(Capability::BroadcastChannel);
+        lacking.next().is_some()
+    });
     send_many(&mut cluster, 0, 2);
     cluster.pass(2 * SECOND);
     cluster.heal();
@@ -344,9 +347,9 @@ fn a_broadcast_in_the_log_waits_for_earlier_ones_on_the_channel() {
 }
 
 #[test]
-fn beyond_the_limits_of_the_log_the_error_names_the_old_member() {
+fn beyond_the_limits_of_the_log_the_error_names_the_member_without_the_channel() {
     let mut cluster = Cluster::of(3).form();
-    cluster.world.withdraw_capabilities(host(2));
+    cluster.restart_without(2, &[Capability::BroadcastChannel]);
     cluster.pass(SECOND);
     let refused = (0..100).find_map(|_| send(&mut cluster, 0).err());
     let Some(CommandError::MissingCapability {
@@ -359,7 +362,7 @@ fn beyond_the_limits_of_the_log_the_error_names_the_old_member() {
         (capability, member),
         (Capability::BroadcastChannel, cluster.id(2))
     );
-    cluster.restart(2);
+    cluster.restart_without(2, &[]);
     cluster.pass(2 * SECOND);
     send_many(&mut cluster, 0, 100);
 }

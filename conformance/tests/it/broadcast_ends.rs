@@ -3,8 +3,8 @@
 use core::time::Duration;
 
 use conformance::sim::network::{Effect, Scope};
-use conformance::testkit::{Cluster, MILLI, SECOND, host};
-use gossip_core::{Config, Event};
+use conformance::testkit::{Cluster, MILLI, SECOND};
+use gossip_core::{Capability, Config, Event};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 
@@ -77,7 +77,7 @@ fn broadcasts_outlive_their_sender_until_they_expire_and_are_reported_afterwards
 #[test]
 fn broadcasts_in_the_log_outlive_a_restart() {
     let mut cluster = Cluster::of(4).config(brief).form();
-    cluster.world.withdraw_capabilities(host(1));
+    cluster.restart_without(1, &[Capability::BroadcastChannel]);
     cluster.pass(SECOND);
     send(&mut cluster, 2);
     cluster.cut_off([3]);
@@ -98,7 +98,7 @@ fn broadcasts_in_the_log_outlive_a_restart() {
 fn broadcasts_in_a_replaced_log_expire_regardless_of_wall_clocks() {
     for (ahead_ms, downtime, expected) in [(25_000, SECOND, (3, 0)), (-50_000, 2 * TTL, (0, 3))] {
         let mut cluster = Cluster::of(4).config(brief).form();
-        cluster.world.withdraw_capabilities(host(1));
+        cluster.restart_without(1, &[Capability::BroadcastChannel]);
         cluster.pass(SECOND);
         cluster.cut_off([3]);
         send(&mut cluster, 3);
@@ -119,7 +119,7 @@ fn broadcasts_in_a_replaced_log_expire_regardless_of_wall_clocks() {
 #[test]
 fn broadcasts_that_expired_in_the_log_are_reported() {
     let mut cluster = Cluster::of(4).config(brief).form();
-    cluster.world.withdraw_capabilities(host(1));
+    cluster.restart_without(1, &[Capability::BroadcastChannel]);
     cluster.pass(SECOND);
     send(&mut cluster, 2);
     cluster.cut_off([3]);

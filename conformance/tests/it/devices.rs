@@ -137,7 +137,7 @@ fn the_swarm_draws_uniform_clusters_and_clusters_of_mostly_devices() {
     let devices = |trial: &Trial| {
         let hosts = trial.host_settings.iter();
         hosts
-            .filter(|it| it.omitted.contains(&Capability::Batches))
+            .filter(|it| it.omitted.contains(&Capability::Map))
             .count()
     };
     let trials: Vec<_> = (1..=100).map(Trial::draw).collect();

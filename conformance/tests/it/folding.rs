@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use conformance::sim::Durability;
 use conformance::sim::network::Bandwidth;
-use conformance::testkit::{Cluster, MINUTE, SECOND, host, key};
+use conformance::testkit::{Cluster, MINUTE, SECOND, key};
 use gossip_core::{Command, Event};
 
 /// Long enough for a subtotal to settle, and for a member's turn after that.
@@ -210,11 +210,12 @@ fn a_cluster_that_scales_in_gracefully_keeps_folding() {
 #[test]
 #[ignore = "long"]
 fn a_concurrent_fold_neither_undoes_a_delete_nor_extends_it() {
-    let mut fleet = Fleet::new(3);
-    // An older member keeps these subtotals unfolded until they are older than `remove_after`.
-    fleet.cluster.world.withdraw_capabilities(host(0));
+    let mut fleet = Fleet::new(4);
+    // A member that is down keeps these subtotals unfolded until they are older than `remove_after`.
+    fleet.cluster.crash(3);
     fleet.deploy(&[1], 10);
-    fleet.cluster.pass(3 * MINUTE);
+    fleet.cluster.pass(2 * MINUTE);
+    assert_eq!(fleet.folds(0), 0);
     fleet.cluster.isolate([2]);
     fleet.cluster.delete(2, "hits");
     fleet.total = 0;
@@ -222,19 +223,6 @@ fn a_concurrent_fold_neither_undoes_a_delete_nor_extends_it() {
     fleet.deploy(&[0], 10);
     fleet.cluster.pass(SETTLING);
     assert_eq!(fleet.folds(0), 1);
+    fleet.cluster.start(3);
     fleet.assert_exact();
-}
-
-#[test]
-#[ignore = "long"]
-fn counters_are_folded_once_the_last_member_is_upgraded() {
-    let mut fleet = Fleet::new(3);
-    fleet.cluster.world.withdraw_capabilities(host(2));
-    fleet.deploy(&[1], 10);
-    fleet.cluster.pass(SETTLING);
-    assert_eq!((fleet.values(0), fleet.folds(0)), (13, 0));
-    fleet.cluster.restart(2);
-    fleet.assert_exact();
-    // Two live writers, the anchor and the fold.
-    assert_eq!((fleet.values(0), fleet.folds(0)), (4, 1));
 }

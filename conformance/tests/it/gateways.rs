@@ -5,7 +5,7 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use conformance::testkit::{Cluster, MINUTE, Options, SECOND, host};
+use conformance::testkit::{Cluster, MINUTE, Options, SECOND};
 use gossip_core::Status;
 
 use super::topologies::Routes;
@@ -315,29 +315,6 @@ fn a_gateway_with_open_routes_detects_the_death_of_a_split_rack_within_seconds()
             false => Err(format!("{shown:?}")),
         }
     });
-}
-
-/// Such a member waits only one interval for the refutation of a renewal.
-#[test]
-#[ignore = "long"]
-fn no_vote_is_renewed_while_a_member_of_an_early_release_is_live() {
-    let mut cluster = two_sites(5).form();
-    cluster.world.withdraw_capabilities(host(4));
-    for other in [3, 7] {
-        for one in [1, 5, 9] {
-            cluster.break_link(one, other);
-        }
-    }
-    cluster.pass(20 * SECOND);
-    let logs_change = |cluster: &mut Cluster| {
-        let before = cluster.node(0).table_hash();
-        cluster.pass(MINUTE);
-        cluster.node(0).table_hash() != before
-    };
-    assert!(!logs_change(&mut cluster));
-    cluster.restart(4);
-    cluster.pass(20 * SECOND);
-    assert!(logs_change(&mut cluster), "it has been upgraded");
 }
 
 /// Most observers of each dead member are dead too, and so appear to vouch for it.

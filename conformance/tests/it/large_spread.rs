@@ -1,10 +1,8 @@
 //! How fast and at what cost values that do not fit a datagram spread, on 100 Mbit/s links.
 
 use conformance::scenario::{Clock, LargeValue, Outcome, Setup};
-use conformance::sim::Durability;
 use conformance::sim::network::Delay;
-use conformance::testkit::{Cluster, MILLI, SECOND, host};
-use gossip_core::Event;
+use conformance::testkit::{MILLI, SECOND};
 
 use super::draws::{check, usually};
 use super::figure;
@@ -109,38 +107,4 @@ fn an_offer_reaches_other_datacenters_through_any_bridge() {
 #[ignore = "long"]
 fn an_offer_gets_past_dead_delegates() {
     spreads_within(2.0, LargeValue { kill: 4, ..MEDIUM }, &nodes(20));
-}
-
-#[test]
-fn a_member_without_the_capability_is_sent_no_delta_with_a_large_value() {
-    let mut cluster = Cluster::of(3).form();
-    let old = cluster.add("old");
-    cluster.put(0, "large", vec![b'v'; 100_000]);
-    cluster.pass(SECOND);
-    cluster.start(old);
-    cluster.world.withdraw_capabilities(host(old));
-    cluster.pass(20 * SECOND);
-    assert!(cluster.read(old, "large").is_empty());
-    let received = cluster.world.host(host(old)).traffic().bytes_in;
-    assert!(received < 50_000, "{received}");
-    cluster.restart(old);
-    cluster.until(10 * SECOND, |cluster| {
-        !cluster.read(old, "large").is_empty()
-    });
-}
-
-#[test]
-fn a_node_that_received_or_restored_a_large_value_reports_an_old_member() {
-    for is_restored in [false, true] {
-        let mut cluster = Cluster::of(3).disks(Durability::Synced).form();
-        cluster.put(0, "large", vec![b'v'; 5000]);
-        cluster.pass(2 * SECOND);
-        if is_restored {
-            cluster.restart(1);
-        }
-        cluster.world.withdraw_capabilities(host(2));
-        cluster.until(20 * SECOND, |cluster| {
-            cluster.has_emitted(1, |event| matches!(event, Event::MemberOutdated { .. }))
-        });
-    }
 }

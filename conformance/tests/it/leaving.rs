@@ -4,9 +4,10 @@ use core::time::Duration;
 
 use conformance::sim::network::{Delay, Effect, Scope};
 use conformance::sim::{Answers, Durability};
-use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, host, hosts, key, value};
+use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, hosts, key, value};
 use gossip_core::{
-    Command, Config, Event, HandOver, MessageId, QueryId, Standing, Status, Targets, Value,
+    Capability, Command, Config, Event, HandOver, MessageId, QueryId, Standing, Status, Targets,
+    Value,
 };
 
 /// The duration of a leave that waits for nothing, as `Cluster::until` rounds it.
@@ -305,7 +306,7 @@ fn a_leave_waits_until_a_peer_has_the_broadcasts() {
     for (has_channel, heals) in [(true, true), (false, true), (true, false), (false, false)] {
         let mut cluster = Cluster::of(2).form();
         if !has_channel {
-            cluster.world.withdraw_capabilities(host(1));
+            cluster.restart_without(1, &[Capability::BroadcastChannel]);
             cluster.pass(2 * SECOND);
         }
         cluster.cut_off([0]);

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use conformance::sim::network::Bandwidth;
 use conformance::sim::{Durability, Scrutiny};
-use conformance::testkit::{Cluster, MINUTE, Options, SECOND, host, key, value};
+use conformance::testkit::{Cluster, MINUTE, Options, SECOND, key, value};
 use gossip_core::map::CapacityForecast;
-use gossip_core::{AtomicBatch, Capability, Command, CommandError, Event, Status};
+use gossip_core::{AtomicBatch, Command, CommandError, Event, Status};
 
 /// Forms a cluster in which every node's watch is checked after each step.
 fn form(options: Options) -> Cluster {
@@ -368,48 +368,12 @@ fn a_newcomer_on_a_slow_link_learns_members_and_attributes_before_their_state() 
 }
 
 #[test]
-fn an_old_member_blocks_puts_until_it_is_upgraded() {
-    let mut cluster = Cluster::of(3).form();
-    cluster.world.withdraw_capabilities(host(2));
-    cluster.pass(2 * SECOND);
-    let error = cluster.ask(0, put("k", "v")).unwrap_err();
-    assert_eq!(
-        error.to_string(),
-        "member n2 does not support member state: upgrade it"
-    );
-    assert_eq!(
-        cluster
-            .node(0)
-            .members_without(Capability::MemberState)
-            .count(),
-        1
-    );
-    assert_eq!(held(&cluster, 0), 0);
-    cluster.restart(2);
-    cluster.pass(2 * SECOND);
-    cluster.command(0, put("k", "v"));
-    await_state(&mut cluster, &[2], 0, "k=v");
-}
-
-#[test]
-fn state_from_before_the_join_is_published_unless_a_member_is_outdated() {
-    for is_outdated in [false, true] {
-        let mut cluster = form(Cluster::of(2).spare(1));
-        if is_outdated {
-            cluster.world.withdraw_capabilities(host(1));
-            cluster.pass(2 * SECOND);
-        }
-        cluster.start(2);
-        cluster.command(2, put("k", "v"));
-        assert_eq!(state(&cluster, 2, 2), "k=v");
-        if is_outdated {
-            cluster.pass(10 * SECOND);
-            assert_eq!((held(&cluster, 2), &*state(&cluster, 2, 2)), (0, "k=v"));
-            assert!(cluster.has_emitted(2, |it| matches!(it, Event::MemberOutdated { .. })));
-            cluster.restart(1);
-        }
-        await_state(&mut cluster, &[0, 1, 2], 2, "k=v");
-    }
+fn state_from_before_the_join_is_published() {
+    let mut cluster = form(Cluster::of(2).spare(1));
+    cluster.start(2);
+    cluster.command(2, put("k", "v"));
+    assert_eq!(state(&cluster, 2, 2), "k=v");
+    await_state(&mut cluster, &[0, 1, 2], 2, "k=v");
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use core::time::Duration;
 
 use conformance::sim::network::{Delay, Effect, Nat, Scope, Shape};
-use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, host, key, value};
+use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, key, value};
 use gossip_core::{Capability, Command, CommandError, Event, MessageId, SendFailure};
 
 fn send(cluster: &mut Cluster, from: usize, to: usize, number: u64, timeout: Duration) {
@@ -125,9 +125,9 @@ fn messages_cross_a_symmetric_nat_that_rebinds() {
 }
 
 #[test]
-fn a_send_names_a_member_without_the_capability_until_it_is_upgraded() {
+fn a_send_names_a_member_without_the_capability_until_it_is_rebuilt() {
     let mut cluster = Cluster::of(3).form();
-    cluster.world.withdraw_capabilities(host(1));
+    cluster.restart_without(1, &[Capability::Messages]);
     cluster.pass(SECOND);
     let old = cluster.node(0).member(cluster.id(1)).unwrap().name();
     let lacking = cluster.node(0).members_without(Capability::Messages);
@@ -136,10 +136,10 @@ fn a_send_names_a_member_without_the_capability_until_it_is_upgraded() {
     let error = cluster.ask(0, command.clone()).unwrap_err();
     assert!(matches!(error, CommandError::MissingCapability { .. }));
     let expected = format!(
-        "member {old} does not support direct messages: upgrade it if older than 0.3.0; otherwise build with the `messages` feature"
+        "member {old} does not support direct messages: build it with the `messages` feature"
     );
     assert_eq!(error.to_string(), expected);
-    cluster.restart(1);
+    cluster.restart_without(1, &[]);
     cluster.pass(5 * SECOND);
     cluster.command(0, command);
     cluster.pass(SECOND);

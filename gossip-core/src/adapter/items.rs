@@ -312,6 +312,9 @@ pub enum NotReady {
     /// The node has lost its name. A new node with that name would lose it too.
     #[error(transparent)]
     NameTaken(NameTaken),
+    /// The node has left, because its cluster runs a release that is too old.
+    #[error(transparent)]
+    OutdatedCluster(crate::OutdatedCluster),
 }
 
 /// The reason why a wait for replication ended before enough members had the writes.
@@ -346,8 +349,8 @@ pub enum CloseError {
     /// lost.
     #[error("the last changes could not be stored: {0}")]
     Commit(String),
-    /// The last checkpoint failed with this error. The journal still holds every write, but
-    /// releases before 0.10.0 refuse the store until it has been opened and closed again.
+    /// The last checkpoint failed with this error. The journal still holds every write, and
+    /// the next start applies it.
     #[error("the journal was not emptied: {0}")]
     Checkpoint(String),
 }

@@ -324,8 +324,7 @@ pub enum Command {
     /// Applies puts and deletes to this node's member state atomically. Construct it with
     /// [`Command::update_state`]. The state has one writer, so conflict policies are ignored.
     ///
-    /// A node accepts state from its start, and publishes it once it has joined. From then on, a
-    /// put fails while a member lacks [`Capability::MemberState`]. The state must fit
+    /// A node accepts state from its start. The state must fit
     /// [`Config::max_member_state`](crate::Config::max_member_state).
     #[non_exhaustive]
     UpdateState {
@@ -424,22 +423,11 @@ impl CommandError {
     #[doc(hidden)]
     #[must_use]
     pub fn capability_remedy(capability: Capability, others: usize) -> alloc::string::String {
-        let alternatives = other_remedies(capability);
+        let remedy = capability.remedy();
         match others {
-            0 => alloc::format!("upgrade it{alternatives}"),
-            _ => alloc::format!("upgrade it and {others} more{alternatives}"),
+            0 => remedy.into(),
+            _ => alloc::format!("{remedy} (the same holds for {others} more)"),
         }
-    }
-}
-
-/// What helps if a member of the current release was built without a capability.
-const fn other_remedies(capability: Capability) -> &'static str {
-    match capability {
-        Capability::Messages => " if older than 0.3.0; otherwise build with the `messages` feature",
-        Capability::BroadcastChannel => {
-            " if older than 0.3.0; otherwise build with the `broadcast-channel` feature, or send fewer broadcasts"
-        }
-        _ => "",
     }
 }
 
@@ -540,12 +528,8 @@ pub enum CommandError {
     /// This node was built without queries.
     #[error("queries are disabled: build gossip-core with the `queries` feature")]
     NoQueries,
-    /// A member that the command concerns lacks a capability: it runs an older release, or was
-    /// built without a feature. [`Node::members_without`](crate::Node::members_without) lists all
-    /// such members that are in the table.
-    ///
-    /// For a capability of the map, the member may also have left, or not have been seen since a
-    /// restart of the cluster. If it is gone for good, [`Command::Forget`] it.
+    /// A member that the command concerns was built without a capability.
+    /// [`Node::members_without`](crate::Node::members_without) lists all such members.
     #[error(
         "member {name} does not support {capability}: {}",
         CommandError::capability_remedy(*capability, *others)

@@ -110,8 +110,7 @@ pub enum PhiModel {
 ///   [digest](SettingsDigest) of these and emits
 ///   [`Event::SettingsDiffer`](crate::Event::SettingsDiffer) for members with a different digest.
 ///   Failure detection keeps working during a rolling change of `neighbours` or `interval`.
-/// - `max_members` and `admit`. They have a second digest and are reported by the same event,
-///   except between this version and 0.2.0.
+/// - `max_members` and `admit`. They have a second digest and are reported by the same event.
 /// - `cluster` and the encryption keys. Nodes that differ in these drop each other's datagrams.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]

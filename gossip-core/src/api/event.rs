@@ -490,11 +490,15 @@ pub enum Event {
         /// Its protocol version.
         version: u8,
     },
-    /// A live member lacks a capability that the cluster already uses: it was downgraded, or joined
-    /// with an older release. Until it is upgraded it misses data, or applies batches partially, and
-    /// commands that need the capability fail.
+    /// A member lacks a capability that this node needs:
     ///
-    /// Emitted at most once in 60 intervals per capability, for one member.
+    /// - [`Capability::Protocol`]: its release is too old. This node ignores it, so it goes down.
+    ///   A starting node that finds such a member up leaves instead; see
+    ///   [`Node::outdated_cluster`](crate::Node::outdated_cluster).
+    /// - [`Capability::BroadcastChannel`]: it has joined a cluster that uses the channel, so
+    ///   broadcasts return to the limits of the member logs.
+    ///
+    /// Emitted at most once in 60 intervals, for one member.
     /// [`Node::members_without`](crate::Node::members_without) lists all of them.
     #[non_exhaustive]
     MemberOutdated {

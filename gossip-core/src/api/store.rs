@@ -16,7 +16,7 @@
 //!
 //! | Key | Value | Purpose |
 //! |---|---|---|
-//! | `Format` | format version, names, outdated members and peak size | rejecting another node's store; capabilities; expiry |
+//! | `Format` | format version, names and peak size | rejecting another node's store; expiry |
 //! | `Stamp` | the latest stamp | monotonic generations and stamps, even if the clock went back |
 //! | `Attributes` | the attributes set by the application | advertising them from the start |
 //! | `Member`, by id | the member's address | finding the cluster if no seed responds |
@@ -35,13 +35,7 @@ use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
 use segment::{KeyBytes, Segment, Update};
 
-/// The format of a store that has never held a long key or a large value. Release 0.2.0 reads it.
-pub(crate) const BASE_FORMAT: u8 = 1;
-
-/// The format that allows long keys and large values. Release 0.3.0 reads it.
-pub(crate) const EXTENDED_FORMAT: u8 = 2;
-
-/// The latest format, which a store has while it holds member state.
+/// The format of the records. Those of formats 1 and 2 are a subset, and need no migration.
 pub(crate) const FORMAT: u8 = 3;
 
 /// A set of changes to a node's store, which must be applied atomically.

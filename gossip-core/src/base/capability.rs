@@ -1,14 +1,17 @@
-//! Capabilities: the optional parts of the protocol that a member supports.
+//! Capabilities: the parts of the protocol that a member supports, and how it advertises them
+//! (rule U1).
+//!
+//! An advertised set has two bytes of flags, and then the protocol level. Missing bytes are zero.
 
 use core::fmt;
 
 use super::fingerprint::CHECKS_LOGS;
 
-/// A part of the protocol that older releases, or builds without a cargo feature, do not support.
+/// A part of the protocol that not every member supports.
 ///
 /// Every member advertises its capabilities. A command that needs one fails with
 /// [`CommandError::MissingCapability`](crate::CommandError::MissingCapability) while a member that
-/// it concerns lacks it. Version 0.2.0 has none.
+/// it concerns lacks it. All but [`Protocol`](Self::Protocol) depend on a cargo feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(
     feature = "serde",
@@ -19,135 +22,99 @@ use super::fingerprint::CHECKS_LOGS;
 pub enum Capability {
     /// The member receives direct messages.
     Messages,
-    /// The member understands an overloaded responder's refusal of its query.
+    /// The member answers queries, and understands the refusal of its own.
     QueryRefusals,
-    /// The member replicates map keys longer than [`MAX_KEY`](crate::MAX_KEY) and map values larger
-    /// than [`MAX_VALUE`](crate::MAX_VALUE).
-    LargeWrites,
-    /// The member applies a batch of map writes atomically.
-    Batches,
+    /// The member replicates the shared map and member state. No command needs it on other members.
+    Map,
     /// The member receives broadcasts outside the member logs.
     BroadcastChannel,
-    /// The member replicates the state of all members.
-    MemberState,
+    /// The member runs release 0.10.0 or later. Nodes refuse to work with an older one.
+    Protocol,
 }
 
-/// The bit of an advertised set by which a member declares that it has no shared map, unless it
-/// also has [`Capability::Batches`]. The bit then stands for [`Capability::MemberState`]. Either
-/// way, the member lacks no capability of the map, which is all that release 0.3.0 concludes.
-const NO_MAP_BIT: u8 = 0x20;
+/// The protocol level of this release. Raise it with each change that a peer must know about. The
+/// releases without a level have 0.
+const PROTOCOL_LEVEL: u8 = 1;
 
-/// The bit by which a member declares that it decodes the ends of broadcast streams. It is not a
-/// [`Capability`], because no command needs it.
-pub(crate) const STREAM_ENDS_BIT: u8 = 0x40;
+/// The length of this build's set.
+const OWN_SET_BYTES: usize = 3;
 
-/// The bit by which a member declares that it acknowledges the datagrams of a flow.
+// The flags of the first byte. Bits are never reassigned.
+const MESSAGES_BIT: u8 = 0x01;
+const QUERIES_BIT: u8 = 0x02;
+const MAP_BIT: u8 = 0x08;
+const CHANNEL_BIT: u8 = 0x10;
+/// Always set. Without [`MAP_BIT`], it declares that the member has no map.
+const DECLARED_BIT: u8 = 0x20;
+/// The member acknowledges the datagrams of a flow.
 pub(crate) const FLOWS_BIT: u8 = 0x80;
 
-/// The bit of the second byte by which a member declares that it combines the folds of a counter.
-const FOLDS_BIT: u8 = 0x01;
-
-/// The bit of the second byte by which a member declares that it checks logs for forks.
+// The flags of the second byte.
+/// The member checks logs for forks.
 const CHECKS_BIT: u8 = 0x02;
-
-/// The bit of the second byte by which a member declares that it accepts deltas in steps.
-const STEPS_BIT: u8 = 0x04;
-
-/// Whether a member with this advertised set accepts deltas in steps (rule M6e).
+/// The member has a map, and runs release 0.10.0 or later.
+const SUPPORTED_BIT: u8 = 0x10;
+/// The member's settings allow compression.
+#[cfg(feature = "compression")]
+const COMPRESSION_BIT: u8 = 0x40;
+/// The member's buffers hold large datagrams.
 #[cfg(feature = "map")]
-pub(crate) fn accepts_steps(set: &[u8]) -> bool {
-    set.get(1).is_some_and(|byte| byte & STEPS_BIT != 0)
+const LARGE_DATAGRAMS_BIT: u8 = 0x80;
+
+/// The flags that a node with a map sets. Release 0.11.0 reads each of them as a part of the map.
+const MAP_FLAGS: [u8; 2] = [0x04 | MAP_BIT | FLOWS_BIT, 0x0d | SUPPORTED_BIT];
+
+/// The flags that a node with the broadcast channel sets. Release 0.11.0 reads both.
+const CHANNEL_FLAGS: u8 = CHANNEL_BIT | 0x40;
+
+/// Whether the byte at `index` of an advertised set has this bit.
+fn has_bit(set: &[u8], index: usize, bit: u8) -> bool {
+    set.get(index).is_some_and(|byte| byte & bit != 0)
 }
-
-/// The bit of the second byte by which a member declares that it decodes the lateness in a flow's
-/// acknowledgement.
-const LATENESS_BIT: u8 = 0x08;
-
-/// Whether a member with this advertised set decodes the lateness in an acknowledgement (rule J2).
-#[cfg(feature = "map")]
-pub(crate) fn reads_lateness(set: &[u8]) -> bool {
-    set.get(1).is_some_and(|byte| byte & LATENESS_BIT != 0)
-}
-
-/// The bit of the second byte by which a member declares that it waits for its turn for a delta.
-const TURNS_BIT: u8 = 0x10;
-
-/// Whether a member with this advertised set accepts `Turn::Wait` for a delta (rule M6f).
-#[cfg(feature = "map")]
-pub(crate) fn takes_turns(set: &[u8]) -> bool {
-    set.get(1).is_some_and(|byte| byte & TURNS_BIT != 0)
-}
-
-/// Whether a member with this advertised set runs a release that renews votes (rule F16). Turns came
-/// with the same release. A member without a map need not advertise them.
-pub(crate) fn knows_renewals(set: &[u8]) -> bool {
-    set.get(1).is_some_and(|byte| byte & TURNS_BIT != 0)
-        || Capability::LargeWrites.is_omitted_from(set)
-}
-
-/// The bit of the second byte by which a member declares that its queries have exact outcomes.
-const EXACT_QUERIES_BIT: u8 = 0x20;
 
 /// Whether a member with this advertised set follows rule Q7a. Release 0.11.0 does not.
 #[cfg(feature = "queries")]
 pub(crate) fn has_exact_queries(set: &[u8]) -> bool {
-    set.get(1).is_some_and(|byte| byte & EXACT_QUERIES_BIT != 0)
+    set.get(2).is_some_and(|level| *level >= 1)
 }
-
-/// The bit of the second byte by which a member declares that it takes part in compression. Unlike
-/// the others, it depends on the member's settings.
-#[cfg(feature = "compression")]
-const COMPRESSION_BIT: u8 = 0x40;
 
 /// Whether a member with this advertised set takes part in compression (rule W12a).
 #[cfg(feature = "compression")]
 pub(crate) fn has_compression(set: &[u8]) -> bool {
-    set.get(1).is_some_and(|byte| byte & COMPRESSION_BIT != 0)
+    has_bit(set, 1, COMPRESSION_BIT)
 }
 
 /// Adds compression to this build's set.
 #[cfg(feature = "compression")]
-pub(crate) const fn with_compression([first, second]: [u8; 2]) -> [u8; 2] {
-    [first, second | COMPRESSION_BIT]
+pub(crate) const fn with_compression(
+    [first, second, level]: [u8; OWN_SET_BYTES],
+) -> [u8; OWN_SET_BYTES] {
+    [first, second | COMPRESSION_BIT, level]
 }
 
 /// Whether a member with this advertised set checks logs for forks (rule M28).
 #[cfg(feature = "map")]
 pub(crate) fn has_log_checks(set: &[u8]) -> bool {
-    set.get(1).is_some_and(|byte| byte & CHECKS_BIT != 0)
+    has_bit(set, 1, CHECKS_BIT)
 }
-
-/// The bit of the second byte by which a member declares that it receives large datagrams. It
-/// depends on the caller's buffers, so it is not in the set of a build.
-#[cfg(feature = "map")]
-const LARGE_DATAGRAMS_BIT: u8 = 0x80;
 
 /// Whether a member with this advertised set receives large datagrams (rule W8b).
 #[cfg(feature = "map")]
 pub(crate) fn accepts_large_datagrams(set: &[u8]) -> bool {
-    set.get(1)
-        .is_some_and(|byte| byte & LARGE_DATAGRAMS_BIT != 0)
+    has_bit(set, 1, LARGE_DATAGRAMS_BIT)
 }
 
 /// Adds large datagrams to this node's set. `None` if it is that of a node without a map.
 #[cfg(feature = "map")]
-pub(crate) const fn with_large_datagrams(set: &[u8]) -> Option<[u8; OWN_SET_BYTES]> {
-    match *set {
-        [first, second] => Some([first, second | LARGE_DATAGRAMS_BIT]),
-        _ => None,
-    }
+pub(crate) fn with_large_datagrams(set: &[u8]) -> Option<[u8; OWN_SET_BYTES]> {
+    let [first, second, level] = set.try_into().ok()?;
+    let extended = [first, second | LARGE_DATAGRAMS_BIT, level];
+    Capability::Map.is_in(set).then_some(extended)
 }
 
-/// The length of this build's set, which has no trailing zero byte.
-const OWN_SET_BYTES: usize = if cfg!(any(feature = "map", feature = "queries")) {
-    2
-} else {
-    1
-};
-
-/// Whether a member with this advertised set combines the folds of a counter (rule M26f).
-pub(crate) fn reads_folds(set: &[u8]) -> bool {
-    set.get(1).is_some_and(|byte| byte & FOLDS_BIT != 0)
+/// Whether an advertised set declares that its member has no map.
+fn declares_no_map(set: &[u8]) -> bool {
+    has_bit(set, 0, DECLARED_BIT) && !has_bit(set, 0, MAP_BIT)
 }
 
 impl Capability {
@@ -155,139 +122,78 @@ impl Capability {
     pub const ALL: &[Self] = &[
         Self::Messages,
         Self::QueryRefusals,
-        Self::LargeWrites,
-        Self::Batches,
+        Self::Map,
         Self::BroadcastChannel,
-        Self::MemberState,
+        Self::Protocol,
     ];
-
-    /// Its bit in the first byte of an advertised set. Bits are never reassigned.
-    const fn bit(self) -> u8 {
-        match self {
-            Self::Messages => 0x01,
-            Self::QueryRefusals => 0x02,
-            Self::LargeWrites => 0x04,
-            Self::Batches => 0x08,
-            Self::BroadcastChannel => 0x10,
-            Self::MemberState => NO_MAP_BIT,
-        }
-    }
 
     /// Whether this build supports it.
     const fn is_built(self) -> bool {
         match self {
             Self::Messages => cfg!(feature = "messages"),
             Self::QueryRefusals => cfg!(feature = "queries"),
-            Self::LargeWrites | Self::Batches | Self::MemberState => cfg!(feature = "map"),
+            Self::Map => cfg!(feature = "map"),
             Self::BroadcastChannel => cfg!(feature = "broadcast-channel"),
+            Self::Protocol => true,
         }
     }
 
-    /// Whether an advertised set contains it. Missing bytes are zero, and unknown bits are ignored.
+    /// Whether an advertised set contains it. Unknown bits are ignored.
     pub(crate) fn is_in(self, set: &[u8]) -> bool {
-        set.first().is_some_and(|byte| byte & self.bit() != 0)
-            && (self != Self::MemberState || Self::Batches.is_in(set))
+        match self {
+            Self::Messages => has_bit(set, 0, MESSAGES_BIT),
+            Self::QueryRefusals => has_bit(set, 0, QUERIES_BIT),
+            Self::Map => has_bit(set, 0, MAP_BIT),
+            Self::BroadcastChannel => has_bit(set, 0, CHANNEL_BIT),
+            // Without a level, the release of a member that has no map does not show.
+            Self::Protocol => has_bit(set, 1, SUPPORTED_BIT) || declares_no_map(set),
+        }
     }
 
-    /// Whether an advertised set shows a build without the cargo feature that provides it. A member
-    /// that lacks a capability of the map may still have an earlier release's map.
-    pub(crate) fn is_omitted_from(self, set: &[u8]) -> bool {
-        let is_outdated = CapabilitySet::lacking_in(set)
-            .intersection(CapabilitySet::OF_MAP)
-            .contains(self);
-        !self.is_in(set) && !is_outdated
+    /// What to do about a member that lacks it.
+    #[must_use]
+    pub const fn remedy(self) -> &'static str {
+        match self {
+            Self::Messages => "build it with the `messages` feature",
+            Self::QueryRefusals => "build it with the `queries` feature",
+            Self::Map => "build it with the `map` feature",
+            Self::BroadcastChannel => {
+                "build it with the `broadcast-channel` feature, or send fewer broadcasts"
+            }
+            Self::Protocol => "upgrade it to 0.11.0 first",
+        }
     }
 
-    /// The set of a build without the cargo features that provide these capabilities.
-    #[cfg(feature = "unstable")]
-    pub(crate) fn set_without(omitted: &[Self]) -> alloc::vec::Vec<u8> {
-        let [mut first, mut second] = Self::own_set();
-        for capability in omitted {
-            first &= !match capability {
-                Self::Messages | Self::QueryRefusals => capability.bit(),
-                Self::BroadcastChannel => capability.bit() | STREAM_ENDS_BIT,
-                Self::LargeWrites | Self::Batches | Self::MemberState => {
-                    Self::LargeWrites.bit() | Self::Batches.bit() | FLOWS_BIT
-                }
-            };
+    /// The set of a node with the capabilities that `has` selects.
+    pub(crate) fn set_of(has: impl Fn(Self) -> bool) -> [u8; OWN_SET_BYTES] {
+        let mut first = DECLARED_BIT;
+        let mut second = 0;
+        if has(Self::Messages) {
+            first |= MESSAGES_BIT;
         }
-        if !Self::Batches.is_in(&[first]) {
-            second &= EXACT_QUERIES_BIT;
+        if has(Self::QueryRefusals) {
+            first |= QUERIES_BIT;
         }
-        if !Self::QueryRefusals.is_in(&[first]) {
-            second &= !EXACT_QUERIES_BIT;
+        if has(Self::BroadcastChannel) {
+            first |= CHANNEL_FLAGS;
         }
-        let second = (second != 0).then_some(second);
-        core::iter::once(first).chain(second).collect()
+        if has(Self::Map) {
+            first |= MAP_FLAGS[0];
+            second |= MAP_FLAGS[1];
+        }
+        if has(Self::Map) && CHECKS_LOGS {
+            second |= CHECKS_BIT;
+        }
+        if has(Self::Protocol) {
+            [first, second, PROTOCOL_LEVEL]
+        } else {
+            [first, second & !SUPPORTED_BIT, 0]
+        }
     }
 
     /// The set that this build advertises.
     pub(crate) fn own_set() -> [u8; OWN_SET_BYTES] {
-        let built = Self::ALL.iter().filter(|it| it.is_built());
-        let declared = if cfg!(feature = "map") {
-            FLOWS_BIT
-        } else {
-            NO_MAP_BIT
-        };
-        let ends = if cfg!(feature = "broadcast-channel") {
-            STREAM_ENDS_BIT
-        } else {
-            0
-        };
-        let first = built.fold(declared | ends, |byte, it| byte | it.bit());
-        let mut second = 0;
-        if cfg!(feature = "map") {
-            second |= FOLDS_BIT | STEPS_BIT | LATENESS_BIT | TURNS_BIT;
-        }
-        if CHECKS_LOGS {
-            second |= CHECKS_BIT;
-        }
-        if cfg!(feature = "queries") {
-            second |= EXACT_QUERIES_BIT;
-        }
-        core::array::from_fn(|at| if at == 0 { first } else { second })
-    }
-}
-
-/// A set of capabilities.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CapabilitySet(u8);
-
-impl CapabilitySet {
-    pub(crate) const EMPTY: Self = Self(0);
-
-    /// The capabilities whose use leaves writes in the map, which a member that is away finds on
-    /// its return.
-    pub(crate) const OF_MAP: Self = Self(
-        Capability::LargeWrites.bit() | Capability::Batches.bit() | Capability::MemberState.bit(),
-    );
-
-    /// What a member with this advertised set lacks. One without a map needs no map capability.
-    pub(crate) fn lacking_in(advertised: &[u8]) -> Self {
-        let byte = advertised.first().copied().unwrap_or(0);
-        let exempt = match byte & NO_MAP_BIT {
-            0 => 0,
-            _ => Self::OF_MAP.0,
-        };
-        Self(!(byte | exempt))
-    }
-
-    pub(crate) const fn contains(self, capability: Capability) -> bool {
-        self.0 & capability.bit() != 0
-    }
-
-    pub(crate) const fn intersection(self, other: Self) -> Self {
-        Self(self.0 & other.0)
-    }
-
-    pub(crate) const fn union(self, other: Self) -> Self {
-        Self(self.0 | other.0)
-    }
-
-    /// Records that a capability is in use.
-    #[cfg(any(feature = "map", feature = "broadcast-channel"))]
-    pub(crate) const fn mark_in_use(&mut self, capability: Capability) {
-        self.0 |= capability.bit();
+        Self::set_of(Self::is_built)
     }
 }
 
@@ -295,11 +201,10 @@ impl fmt::Display for Capability {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::Messages => "direct messages",
-            Self::QueryRefusals => "query refusals",
-            Self::LargeWrites => "map keys over 64 bytes or values over 1024 bytes",
-            Self::Batches => "atomic batches",
+            Self::QueryRefusals => "queries",
+            Self::Map => "the shared map",
             Self::BroadcastChannel => "the broadcast channel",
-            Self::MemberState => "member state",
+            Self::Protocol => "the protocol of 0.10.0 and later",
         })
     }
 }
@@ -318,13 +223,7 @@ pub struct MemberName {
 }
 
 impl MemberName {
-    #[cfg(any(
-        test,
-        feature = "map",
-        feature = "store",
-        feature = "messages",
-        feature = "broadcast-channel"
-    ))]
+    #[cfg(any(test, feature = "messages", feature = "broadcast-channel"))]
     pub(crate) fn new(name: &str) -> Self {
         let mut ends = (0..=MEMBER_NAME_BYTES).rev();
         let kept = ends.find_map(|end| name.get(..end)).unwrap_or_default();
@@ -378,14 +277,24 @@ mod tests {
     }
 
     #[test]
-    fn a_member_without_a_map_lacks_no_map_capability() {
-        let lacking = CapabilitySet::lacking_in(&[NO_MAP_BIT]);
-        assert!(!lacking.contains(Capability::LargeWrites));
-        assert!(!lacking.contains(Capability::Batches));
-        assert!(!lacking.contains(Capability::MemberState));
-        assert!(!Capability::MemberState.is_in(&[NO_MAP_BIT]));
-        assert!(lacking.contains(Capability::BroadcastChannel));
-        assert!(CapabilitySet::lacking_in(&[]).contains(Capability::LargeWrites));
+    fn only_releases_before_0_10_0_lack_the_protocol() {
+        let refused: [&[u8]; 4] = [&[], &[0x1f], &[0xff, 0x03], &[0xff, 0xcf]];
+        for set in refused {
+            assert!(!Capability::Protocol.is_in(set), "{set:02x?}");
+        }
+        let accepted: [&[u8]; 4] = [&[0xff, 0x1f], &[0xff, 0xdf, 9, 9], &[0x20], &[0x73, 0, 1]];
+        for set in accepted {
+            assert!(Capability::Protocol.is_in(set), "{set:02x?}");
+        }
+    }
+
+    /// With any of these flags missing, release 0.11.0 would withhold a part of the map.
+    #[test]
+    fn the_flags_are_those_that_0_11_0_expects() {
+        let checks = if CHECKS_LOGS { CHECKS_BIT } else { 0 };
+        assert_eq!(Capability::set_of(|_| true), [0xff, 0x1d | checks, 1]);
+        let device = Capability::set_of(|it| it == Capability::Protocol);
+        assert_eq!(device, [0x20, 0, 1]);
     }
 
     #[test]

@@ -17,12 +17,10 @@ pub const MAX_KEY: usize = 64;
 /// [`MAX_MAP_VALUE`].
 pub const MAX_VALUE: usize = 1024;
 
-/// The maximum length of a map key in bytes. A key longer than [`MAX_KEY`] needs
-/// [`Capability::LargeWrites`](crate::Capability::LargeWrites) on every member.
+/// The maximum length of a map key in bytes.
 pub const MAX_MAP_KEY: usize = 512;
 
-/// The maximum length of a map value in bytes. A value larger than [`MAX_VALUE`] needs
-/// [`Capability::LargeWrites`](crate::Capability::LargeWrites) on every member.
+/// The maximum length of a map value in bytes.
 pub const MAX_MAP_VALUE: usize = 1 << 20;
 
 /// An attribute key, map key or topic: 1 to [`MAX_MAP_KEY`] bytes of UTF-8 without control

@@ -15,7 +15,7 @@ use super::skew::SkewReports;
 use super::timers::{Timer, Timers};
 use crate::api::event::{ClockDeviation, Event};
 use crate::api::metrics::Metrics;
-use crate::base::capability::{Capability, CapabilitySet};
+use crate::base::capability::Capability;
 use crate::base::hlc::HybridClock;
 use crate::base::identity::{Name, NodeId};
 use crate::base::logging::Logger;
@@ -55,8 +55,8 @@ pub(crate) struct Effects {
     pub(crate) stale: Stale,
     pub(crate) metrics: Metrics,
     pub(crate) logger: Logger,
-    /// The capabilities that this node has used, or has seen a member use.
-    pub(crate) capabilities: CapabilitySet,
+    /// Whether this node has used the broadcast channel, or has seen a member use it.
+    pub(crate) is_channel_in_use: bool,
     /// The rate limiter for clock skew events.
     skew: Box<SkewReports>,
     /// The rate limiter for `TableFull`.
@@ -107,7 +107,7 @@ impl Effects {
             stale: Stale::default(),
             metrics: Metrics::default(),
             logger: Logger::default(),
-            capabilities: CapabilitySet::EMPTY,
+            is_channel_in_use: false,
             skew: Box::default(),
             table_full: Throttle::default(),
             refused: Throttle::default(),
@@ -304,27 +304,27 @@ impl Effects {
         }
     }
 
-    /// Emits [`Event::MemberOutdated`] for each capability in use that a live member lacks,
-    /// rate-limited (rule U1b).
-    pub(crate) fn emit_outdated(&mut self, env: &Env, members: &Members) {
-        let mut is_due = false;
-        for capability in Capability::ALL.iter().copied() {
-            if !self.capabilities.contains(capability) || !members.table.any_lacks(capability) {
-                continue;
-            }
-            let is_live_peer =
-                |it: &&Record| it.state() == MemberState::Live && it.id() != env.own_id;
-            let Some(record) = members.table.outdated(capability).find(is_live_peer) else {
-                continue;
-            };
-            is_due = is_due || self.outdated.admit(env.now, report_period(env));
-            if !is_due {
-                return;
-            }
-            let (id, name) = (record.id(), record.display_name());
+    /// Emits [`Event::MemberOutdated`] if the broadcast channel is in use and a live member lacks
+    /// it (rule U1b).
+    pub(crate) fn emit_missing_channel(&mut self, env: &Env, members: &Members) {
+        let capability = Capability::BroadcastChannel;
+        if !self.is_channel_in_use || !members.table.any_lacks(capability) {
+            return;
+        }
+        let mut lacking = members.table.lacking(capability);
+        if let Some(record) =
+            lacking.find(|it| it.state() == MemberState::Live && it.id() != env.own_id)
+        {
+            self.emit_outdated(env, record, capability);
+        }
+    }
+
+    /// Emits [`Event::MemberOutdated`], rate-limited.
+    pub(crate) fn emit_outdated(&mut self, env: &Env, record: &Record, capability: Capability) {
+        if self.outdated.admit(env.now, report_period(env)) {
             self.emit(Event::MemberOutdated {
-                id,
-                name,
+                id: record.id(),
+                name: record.display_name(),
                 capability,
             });
         }

@@ -164,7 +164,7 @@ fn log_fault(env: &Env, logger: &mut Logger, event: &Event) {
             capability,
         } => {
             log_limited!(warn, logger, now, "member",
-                "member lacks a feature in use; upgrade it" as reported,
+                "member lacks a required capability" as reported,
                 member = %id, name = escape(name.as_str()), capability = ?capability);
         }
         Event::BroadcastsMissed {

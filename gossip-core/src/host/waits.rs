@@ -170,6 +170,9 @@ fn check_ready(state: &State) -> Result<(), NotReady> {
     if let Some(error) = state.name_taken() {
         return Err(NotReady::NameTaken(error));
     }
+    if let Some(error) = state.node.outdated_cluster() {
+        return Err(NotReady::OutdatedCluster(error));
+    }
     match awaited_readiness(state) {
         _ if !state.is_running() => Err(NotReady::Stopped),
         Readiness::Leaving | Readiness::Left => Err(NotReady::Stopped),
@@ -202,12 +205,16 @@ impl Host {
     /// Waits until the socket and the store are closed.
     ///
     /// # Errors
-    /// The error that ended the event loop, or one that wraps [`NameTaken`](crate::adapter::NameTaken).
+    /// The error that ended the event loop, or one that wraps [`NameTaken`](crate::adapter::NameTaken)
+    /// or [`OutdatedCluster`](crate::OutdatedCluster).
     pub async fn join(&self) -> io::Result<()> {
         self.ended().await?;
-        let taken = self.lock().name_taken();
-        match taken {
-            Some(error) => Err(io::Error::new(io::ErrorKind::AlreadyExists, error)),
+        let state = self.lock();
+        if let Some(error) = state.name_taken() {
+            return Err(io::Error::new(io::ErrorKind::AlreadyExists, error));
+        }
+        match state.node.outdated_cluster() {
+            Some(error) => Err(io::Error::new(io::ErrorKind::Unsupported, error)),
             None => Ok(()),
         }
     }

@@ -45,8 +45,6 @@ impl Node {
         self.anti_entropy.discard_all();
         let (env, members, effects) = (&self.env, &mut self.members, &mut self.effects);
         (self.removal.removed_addresses).retain_admitted(&env.config.admit);
-        #[cfg(feature = "store")]
-        self.local.retain_admitted_awaited(env, members, effects);
         self.local.on_admission_changed(env, members, effects);
         if members.table.live_len() <= 1 {
             effects.contact_all_seeds(env);

@@ -5,20 +5,16 @@ use core::net::SocketAddr;
 
 use super::machine::Node;
 use crate::api::command::{Command, CommandError, check_small};
-#[cfg(feature = "map")]
-use crate::base::capability::Capability;
 use crate::base::identity::{NodeId, is_reachable};
 use crate::base::time::Instant;
 use crate::model::member_log::attribute::{ADDRESS, encode_address};
 use crate::model::membership::{MemberState, Record};
-#[cfg(feature = "map")]
-use crate::protocol::capabilities::{check_map_write, is_large_write};
 use crate::protocol::local::Standing;
 use crate::protocol::local::attributes;
 #[cfg(feature = "queries")]
 use crate::protocol::query::{NewQuery, Report};
 #[cfg(feature = "map")]
-use crate::protocol::shared_map::NewValue;
+use crate::protocol::shared_map::{NewValue, check_write_size};
 
 impl Node {
     /// Executes an application command.
@@ -43,19 +39,13 @@ impl Node {
         }
         check_sizes(&command)?;
         #[cfg(feature = "map")]
-        if self.check_large_write(&command)? {
-            self.execute(command)?;
-            self.effects
-                .capabilities
-                .mark_in_use(Capability::LargeWrites);
-            return Ok(());
-        }
+        self.check_map_sizes(&command)?;
         self.execute(command)
     }
 
-    /// Returns whether a command writes a long key or a large value, if it may.
+    /// Checks the key and the value that a command writes to the map.
     #[cfg(feature = "map")]
-    fn check_large_write(&self, command: &Command) -> Result<bool, CommandError> {
+    fn check_map_sizes(&self, command: &Command) -> Result<(), CommandError> {
         let (key, value) = match command {
             Command::Put { key, value, .. } => (key, Some(value)),
             Command::Add { key, .. } => (key, None),
@@ -66,10 +56,9 @@ impl Node {
             // Unlike `Delete`, this writes a tombstone even for a key that does not exist. Deleting
             // an existing key is always allowed, because the cluster already holds that key.
             Command::Resolve { key, value: None } if !self.holds_value(key) => (key, None),
-            _ => return Ok(false),
+            _ => return Ok(()),
         };
-        check_map_write(&self.env, &self.members, key, value)?;
-        Ok(is_large_write(key, value))
+        check_write_size(&self.env, key, value)
     }
 
     fn execute(&mut self, command: Command) -> Result<(), CommandError> {
@@ -223,10 +212,6 @@ impl Node {
         #[cfg(feature = "map")]
         let has_member_state =
             state != Some(MemberState::Live) && self.shared_map.forget_state(&self.env, id);
-        #[cfg(feature = "store")]
-        if (self.local).stop_awaiting(&self.env, &mut self.members, &mut self.effects, id) {
-            return Ok(());
-        }
         match state {
             #[cfg(feature = "map")]
             None | Some(MemberState::Removed) if has_member_state => Ok(()),
@@ -241,10 +226,8 @@ impl Node {
         }
     }
 
-    /// Forgets every member that is down, or is awaited since a restart.
+    /// Forgets every member that is down.
     fn forget_down(&mut self) -> Result<(), CommandError> {
-        #[cfg(feature = "store")]
-        (self.local).await_members(&self.env, &mut self.members, &mut self.effects, Vec::new());
         (self.failure).release_verdicts(&self.env, &mut self.members, &mut self.effects);
         let down = (self.members.table.iter()).filter(|it| it.state() == MemberState::Down);
         for id in down.map(Record::id).collect::<Vec<_>>() {

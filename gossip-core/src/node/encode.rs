@@ -19,6 +19,7 @@ use crate::protocol::direct::write_direct;
 use crate::protocol::dissemination::datagrams::Summaries;
 use crate::protocol::path_mtu::Lengths;
 use crate::wire::datagram::{Encoder, Space, write_heartbeat};
+use crate::wire::frame::{ClusterTag, write_refusal};
 use crate::wire::message::{Item, Message, PushHead, write_beat};
 
 /// The size of a padded ping. Datagrams of up to 96 bytes overtake others on a stream (rule L13).
@@ -49,6 +50,12 @@ impl Node {
         now: Instant,
         buffer: &'b mut [u8],
     ) -> Option<Transmit<'b>> {
+        if let Some(to) = self.outdated.notice_to.take() {
+            let payload = write_refusal(ClusterTag::of(&self.env.config.cluster), buffer)?;
+            count(&mut self.effects.metrics.datagrams_out);
+            add(&mut self.effects.metrics.bytes_out, payload.len());
+            return Some(Transmit { to, payload });
+        }
         let now = now.max(self.env.now);
         #[cfg(feature = "map")]
         self.outbox.on_poll(now);
@@ -97,9 +104,12 @@ impl Node {
             let receiver = message.receiver();
             #[cfg(feature = "queries")]
             let receiver = self.alternate_receiver(&message).unwrap_or(receiver);
-            let Some((to, _)) = self.members.locate(receiver) else {
+            let Some((to, process)) = self.members.locate(receiver) else {
                 continue;
             };
+            if process.is_some_and(|it| self.is_withheld_from(it)) {
+                continue;
+            }
             if matches!(message, Outgoing::Syn { .. }) {
                 self.trust.on_syn_sent(to);
             }

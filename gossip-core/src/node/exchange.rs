@@ -98,7 +98,10 @@ impl Node {
                     .on_item(env, members, effects, &mut step, item),
             }
         }
-        self.finish_step(source, &head, step);
+        // The step may have brought its sender's log.
+        if !self.refuse_outdated(source.address, source.sender) {
+            self.finish_step(source, &head, step);
+        }
     }
 
     /// Reports the outcome of a step to the components, and responds to it.
@@ -276,8 +279,6 @@ impl Node {
         if let Some(name) = change.removed_name.clone() {
             emit_removed(members, effects, id, name);
         }
-        #[cfg(feature = "store")]
-        self.local.stop_awaiting(env, members, effects, id);
         if let Some(address) = change.address_when_removed {
             self.removal.removed_addresses.record(id, address);
         }

@@ -2,14 +2,13 @@
 
 use super::machine::Node;
 use super::outbox::Body;
-use crate::base::capability::reads_lateness;
 use crate::base::codec::Writer;
 use crate::base::identity::NodeId;
 use crate::base::lateness::TIMER_GRANULARITY;
 use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::{MapOutgoing, Outgoing, Receiver, Timer};
-use crate::protocol::flow::{FlowDelta, Lane, Payload, Priority, capabilities_of, has_flows};
+use crate::protocol::flow::{FlowDelta, Lane, Payload, Priority, has_flows};
 use crate::protocol::path_mtu::Lengths;
 use crate::protocol::shared_map::Share;
 use crate::protocol::trust::{Action, Source};
@@ -283,9 +282,7 @@ impl Node {
         let next_turn = self.env.now + TIMER_GRANULARITY;
         self.effects.timers.set(Timer::Lateness, Some(next_turn));
         if let Some(ack) = self.acks.on_accepted(source.sender, head) {
-            let is_read =
-                || capabilities_of(&self.members, source.sender).is_some_and(reads_lateness);
-            let lateness = write_lateness(self.env.lateness.hold_time()).filter(|_| is_read());
+            let lateness = write_lateness(self.env.lateness.hold_time());
             self.effects.send(Outgoing::FlowAck { to, ack, lateness });
         }
     }

@@ -65,7 +65,7 @@ impl Node {
         if (self.channel).update_marker(&self.env, &mut self.members, &mut self.effects) {
             self.flush();
         }
-        // Until now, members of earlier releases could count on this one to stay.
+        // Writes during the drain need a hand-over too.
         #[cfg(feature = "map")]
         self.shared_map.begin_hand_over();
         self.local
@@ -106,6 +106,10 @@ impl Node {
 
     /// The outcome of the hand-over, or `None` if it has to go on.
     fn hand_over_outcome(&self, departure: &Departure) -> Option<HandOver> {
+        // The confirmations of outdated members would be dropped.
+        if self.outdated_cluster().is_some() {
+            return Some(HandOver::NoPeer);
+        }
         // A burst of broadcasts is paced, and may take longer than all steps together.
         #[cfg(feature = "broadcast-channel")]
         if self.channel.is_pushing() {

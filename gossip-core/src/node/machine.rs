@@ -15,6 +15,7 @@ use super::events::Events;
 #[cfg(feature = "messages")]
 use super::events::Pass;
 use super::outbox::Outbox;
+use super::outdated::Outdated;
 #[cfg(feature = "std")]
 use super::rejection_log::Rejections;
 #[cfg(feature = "store")]
@@ -50,6 +51,7 @@ use crate::protocol::dissemination::Push;
 use crate::protocol::failure::Failure;
 #[cfg(feature = "map")]
 use crate::protocol::flow::{Acknowledgements, Flows};
+use crate::protocol::local::readiness::JOIN_IDLE_INTERVALS;
 use crate::protocol::local::{Local, attributes, settings};
 #[cfg(feature = "map")]
 use crate::protocol::path_mtu::LargePaths;
@@ -183,6 +185,7 @@ pub struct Node {
     pub(super) push: Push,
     pub(super) removal: Removal,
     pub(super) local: Local,
+    pub(super) outdated: Outdated,
     /// The number of times that confirmations were requested since a leave or a wait began.
     #[cfg(any(feature = "map", feature = "broadcast-channel"))]
     pub(super) confirm_attempts: u32,
@@ -327,6 +330,7 @@ impl Node {
             },
             #[cfg(feature = "encryption")]
             keys: Keys::default(),
+            outdated: Outdated::new(now + config.interval.saturating_mul(JOIN_IDLE_INTERVALS)),
             outbox: Outbox::new(usize::from(config.outbox)),
             #[cfg(feature = "compression")]
             decompressed: Vec::new(),

@@ -3,27 +3,24 @@
 use super::machine::Node;
 use crate::api::command::{Command, CommandError};
 use crate::api::forecast::CapacityForecast;
-use crate::base::capability::{Capability, accepts_steps, takes_turns};
 use crate::base::key_value::{Key, Value};
 use crate::base::memory_budget::MemoryBudget;
 use crate::base::origin::Origin;
 use crate::context::{Receiver, Timer};
-use crate::model::member_log::attribute::CAPABILITIES;
 use crate::model::membership::Audience;
 use crate::protocol::anti_entropy::round::Demand;
-use crate::protocol::capabilities;
-use crate::protocol::shared_map::{FlowAction, Incoming, Peer};
+use crate::protocol::flow::capabilities_of;
+use crate::protocol::shared_map::{FlowAction, Incoming, Peer, check_write_size};
 use crate::protocol::trust::{Action, Source};
 use crate::wire::datagram::{Datagram, Encoder};
 
 impl Node {
-    /// Checks the size of a map write against `max_key`, `max_value` and the capabilities of the
-    /// members, without writing.
+    /// Checks the size of a map write against `max_key` and `max_value`, without writing.
     ///
     /// # Errors
     /// The error that [`Command::Put`](crate::Command::Put) would return for that reason.
     pub fn check_map_write(&self, key: &Key, value: &Value) -> Result<(), CommandError> {
-        capabilities::check_map_write(&self.env, &self.members, key, Some(value))
+        check_write_size(&self.env, key, Some(value))
     }
 
     /// Checks that a [`Command::Put`] or [`Command::Add`] would fit in `max_map` after the commands
@@ -63,29 +60,14 @@ impl Node {
         self.flows.expire(&self.env, source.sender);
         self.shared_map.set_flows(self.flows.streams());
         self.on_checks(source, datagram);
-        let (map, table) = (self.shared_map.map(), &self.members.table);
-        let lacks = |capability| {
-            table
-                .get(source.sender.id)
-                .is_some_and(|it| it.lacks(capability))
-        };
-        let log = table.get(source.sender.id).map(|it| it.log());
-        // A member that has restarted may run an earlier release.
-        let log = log.filter(|it| it.generation() == source.sender.generation);
+        let table = &self.members.table;
         let is_local = table.share_datacenter(source.sender.id, self.env.own_id);
         let is_neighbour =
             |id| id != source.sender.id && table.share_datacenter(id, source.sender.id);
         let peer = Peer {
-            accepts_steps: log
-                .and_then(|it| it.get(CAPABILITIES))
-                .is_some_and(accepts_steps),
+            is_known: capabilities_of(&self.members, source.sender).is_some(),
             is_local,
             has_served_neighbour: !is_local && self.flows.delta_receivers().any(is_neighbour),
-            can_wait: log
-                .and_then(|it| it.get(CAPABILITIES))
-                .is_some_and(takes_turns),
-            is_outdated: map.has_extended_writes() && lacks(Capability::LargeWrites)
-                || map.state_bytes() > 0 && lacks(Capability::MemberState),
             origin: source.sender,
             address: source.address,
             datacenter: table.datacenter_of(source.sender.id),

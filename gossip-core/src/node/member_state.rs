@@ -59,24 +59,13 @@ impl<'a> Member<'a> {
     /// The section that readers see (rule O3).
     pub(super) fn section(&self) -> Option<Section> {
         let map = self.node().shared_map.map();
-        let pending = self.pending_state().map(|(section, _)| section);
-        let section = pending.or_else(|| map.section_of(self.id(), self.generation()));
+        let section = map.section_of(self.id(), self.generation());
         section.filter(|_| self.status() != Status::Left)
-    }
-
-    /// The unpublished state, if the member is this node (rule O7).
-    fn pending_state(&self) -> Option<(Section, &'a OwnState)> {
-        let pending = self.node().shared_map.pending_state();
-        pending.filter(|(section, _)| section.owner == self.id() && self.status() != Status::Left)
     }
 
     /// The value of a key in the member's [state](crate::member_state). O(log keys).
     #[must_use]
     pub fn state(&self, key: &str) -> Option<Reading<'a>> {
-        if self.pending_state().is_some() {
-            let (first, reading) = self.state_entries(key).next()?;
-            return (first == key).then_some(reading);
-        }
         (self.node().shared_map.map()).section_value(self.section()?, key)
     }
 
@@ -87,8 +76,7 @@ impl<'a> Member<'a> {
     ) -> impl Iterator<Item = (&'a str, Reading<'a>)> + use<'a> {
         let map = self.node().shared_map.map();
         let entries = self.section().map(|it| map.section_entries(it, prefix));
-        let pending = self.pending_state().map(|(_, it)| it.entries(map, prefix));
-        (entries.into_iter().flatten()).chain(pending.into_iter().flatten())
+        entries.into_iter().flatten()
     }
 
     /// The size of the member's [state](crate::member_state), as its owner counts it against

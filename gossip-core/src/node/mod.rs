@@ -15,6 +15,7 @@
 //! | [`receive`] | decoding and dispatching datagrams |
 //! | [`challenge`] | applying the trust rule: challenges and their echoes |
 //! | [`exchange`] | routing exchange steps and pushes, and the resulting changes |
+//! | [`outdated`] | refusing members whose release is too old |
 //! | [`commands`] | application commands |
 //! | [`leaving`] | the steps of a graceful leave |
 //! | `confirming` | asking members what they hold, for a leave or a replication wait |
@@ -84,6 +85,8 @@ mod monitoring;
 
 mod capabilities;
 
+mod outdated;
+
 mod challenge;
 
 mod admission;
@@ -151,6 +154,7 @@ pub use encode::Transmit;
 pub use machine::Node;
 #[cfg(feature = "map")]
 pub use member_state::{StateOwner, StateSnapshot};
+pub use outdated::OutdatedCluster;
 #[cfg(feature = "std")]
 pub use rejection_log::{MAX_REJECTED_SENDERS, RejectReason, Rejection};
 pub use snapshot::MemberSnapshot;

@@ -97,8 +97,6 @@ impl Node {
     fn review_learned(&mut self) {
         if !self.members.is_learned && self.local.has_learned(&self.env) {
             self.members.is_learned = true;
-            #[cfg(feature = "store")]
-            (self.local).classify(&self.env, &mut self.members, &mut self.effects);
         }
     }
 

@@ -70,6 +70,8 @@ impl Node {
         }
         if datagram.sender == self.env.sender() {
             self.local.on_own_datagram(&self.env, from);
+        } else if self.refuse_outdated(from, datagram.sender) {
+            return;
         }
         let skipped = &mut self.effects.metrics.items_skipped;
         *skipped = skipped.saturating_add(datagram.found.skipped);
@@ -150,7 +152,11 @@ impl Node {
                 .on_unproven_pong(&self.env, &mut self.effects, datagram.sender.id);
         }
         let (sender, was_joining) = (datagram.sender, self.local.standing() == Standing::Joining);
+        let was_starting = self.is_starting();
         self.on_message(from, datagram, budget, weight);
+        if was_starting {
+            self.leave_outdated_cluster(sender.id);
+        }
         if weight == Weight::Full {
             if was_joining {
                 // The table may not have held the sender before this datagram.

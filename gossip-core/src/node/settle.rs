@@ -104,7 +104,8 @@ impl Node {
         (self.shared_map).review_steps(&self.env, &self.members, &mut self.effects);
         #[cfg(feature = "map")]
         if self.local.standing() != Standing::Leaving {
-            (self.shared_map).keep_state_published(&self.env, &self.members, &mut self.effects);
+            self.shared_map
+                .keep_state_published(&self.env, &mut self.effects);
         }
         let vote_counts_at = self.failure.next_effective_vote(now);
         let next = deferred.into_iter().chain(vote_counts_at);

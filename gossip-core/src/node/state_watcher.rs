@@ -132,9 +132,6 @@ impl Node {
             watcher.revision = revision;
             watcher.pass.extend(map.sections().map(|(it, _)| it.owner));
             watcher.pass.extend(watcher.followed.keys());
-            watcher
-                .pass
-                .extend(self.shared_map.pending_state().map(|_| self.id()));
         }
     }
 

@@ -16,7 +16,6 @@ use crate::base::time::Instant;
 use crate::model::member_log::attribute::decode_address;
 #[cfg(feature = "map")]
 use crate::model::replica::StoredReplica;
-use crate::protocol::local::awaited::Outdated;
 
 /// What the store holds apart from the map, for detecting changes.
 #[derive(Debug, Default)]
@@ -26,9 +25,6 @@ pub(super) struct Stored {
     pub(super) configured: Vec<Key>,
     /// The format in the `Format` record, which also names the owner, once that is written.
     pub(super) format: Option<u8>,
-    /// The outdated members in that record. Releases up to 0.3.0 write no list, and
-    /// ignore one.
-    pub(super) outdated: Option<Outdated>,
     /// The former size of the cluster, which ends the `Format` record.
     #[cfg(feature = "map")]
     pub(super) peak: StoredPeak,
@@ -41,11 +37,11 @@ pub(super) struct Stored {
     pub(super) known: Option<(Generation, u64)>,
     pub(super) attributes: Vec<u8>,
     pub(super) addresses: BTreeMap<NodeId, SocketAddr>,
-    /// When the members' addresses were last compared with the stored ones, and the numbers of
-    /// members and of outdated ones then.
-    pub(super) scanned: Option<(Instant, (usize, u32))>,
-    /// The numbers of live and of outdated members at the last poll, if the node was ready then.
-    pub(super) polled: Option<(usize, u32)>,
+    /// When the members' addresses were last compared with the stored ones, and the number of
+    /// members then.
+    pub(super) scanned: Option<(Instant, usize)>,
+    /// The number of live members at the last poll, if the node was ready then.
+    pub(super) polled: Option<usize>,
 }
 
 /// All records of a store.
@@ -72,7 +68,7 @@ impl Records {
                 RecordKey::Format => {
                     let (format, mut rest) = check_owner(config, identity, value)?;
                     read.stored.format = Some(format);
-                    read.stored.outdated = take_outdated(&mut rest)?;
+                    skip_member_list(&mut rest)?;
                     #[cfg(feature = "map")]
                     {
                         read.stored.peak = StoredPeak::decode(rest)?;
@@ -100,19 +96,17 @@ impl Records {
     }
 }
 
-/// Decodes the list of outdated members, if there is one, and advances `bytes` past it.
-fn take_outdated(bytes: &mut &[u8]) -> Result<Option<Outdated>, Damaged> {
+/// Advances `bytes` past the list of members that releases up to 0.11.0 may have stored, if there
+/// is one. This release writes an empty list.
+fn skip_member_list(bytes: &mut &[u8]) -> Result<(), Damaged> {
     let Some((count, mut rest)) = bytes.split_first() else {
-        return Ok(None);
+        return Ok(());
     };
-    let mut outdated = Vec::new();
     for _ in 0..*count {
-        let (id, name): (u64, &str);
-        ((id, name), rest) = postcard::take_from_bytes(rest).map_err(|_| Damaged)?;
-        outdated.push((NodeId::from_u64(id), name.to_string()));
+        (_, rest) = postcard::take_from_bytes::<(u64, &str)>(rest).map_err(|_| Damaged)?;
     }
     *bytes = rest;
-    Ok(Some(outdated))
+    Ok(())
 }
 
 /// Checks that a store belongs to this node and has a supported format. Returns that, and the rest

@@ -8,10 +8,7 @@ use core::time::Duration;
 use super::machine::Node;
 use super::stored::{Records, Stored};
 use crate::api::config::Config;
-use crate::api::store::{
-    BASE_FORMAT, Damaged, EXTENDED_FORMAT, RecordKey, RestoreError, StoreBatch,
-};
-use crate::base::capability::Capability;
+use crate::api::store::{Damaged, FORMAT, RecordKey, RestoreError, StoreBatch};
 use crate::base::codec;
 use crate::base::identity::{Identity, NodeId};
 use crate::base::key_value::{Key, Value};
@@ -101,13 +98,6 @@ impl Node {
             let other = below(&mut node.effects.rng, known.len());
             known.swap(at, other);
         }
-        let outdated = stored.outdated.clone().unwrap_or_default();
-        (node.local).await_members(&node.env, &mut node.members, &mut node.effects, outdated);
-        // A later format shows that no member was outdated when it was first used.
-        if stored.outdated.is_none() && stored.format == Some(BASE_FORMAT) && !known.is_empty() {
-            let ids = known.iter().map(|(id, _)| *id).collect();
-            node.local.set_unclassified(ids, stored.stamp);
-        }
         for (id, address) in known {
             node.removal.removed_addresses.record(id, address);
         }
@@ -123,25 +113,20 @@ impl Node {
     /// O(changes), plus O(members) once per ten intervals and when the member count changes.
     pub fn poll_store(&mut self) -> Option<StoreBatch> {
         let mut stored = self.stored.take()?;
-        stored.polled = self.member_counts_if_ready();
+        stored.polled = self.live_members_if_ready();
         let mut batch = StoreBatch::default();
         #[cfg(feature = "map")]
         self.shared_map.poll_store(&mut batch);
         self.store_attributes(&mut stored, &mut batch);
-        let mut has_new_owner_record = false;
         if self.is_scan_due(&mut stored) {
             self.store_addresses(&mut stored, &mut batch);
-            let outdated = self.local.outdated_members(&self.env, &self.members);
-            has_new_owner_record = outdated != stored.outdated;
-            stored.outdated = outdated;
         }
         #[cfg(feature = "map")]
         {
             let hold = self.shared_map.map().longest_ttl();
-            has_new_owner_record |= stored.peak.update(self.env.now, stored.remaining, hold);
-        }
-        if has_new_owner_record {
-            self.store_owner(&mut stored, &mut batch);
+            if stored.peak.update(self.env.now, stored.remaining, hold) {
+                self.store_owner(&mut stored, &mut batch);
+            }
         }
         let stamp = self.effects.hlc.next(&self.env.clock, self.env.now);
         let is_late = stamp.time() >= stored.stamp.time().saturating_add(STAMP_STORE_PERIOD);
@@ -149,9 +134,7 @@ impl Node {
             stored.stamp = stamp;
             batch.put(RecordKey::Stamp, &stamp.to_bits().to_be_bytes());
         }
-        if stored.format != Some(self.store_format(&stored))
-            && (!batch.is_empty() || stored.format.is_some())
-        {
+        if stored.format != Some(FORMAT) && (!batch.is_empty() || stored.format.is_some()) {
             self.store_owner(&mut stored, &mut batch);
         }
         self.stored = Some(stored);
@@ -178,48 +161,25 @@ impl Node {
         {
             return true;
         }
-        stored.polled.is_none() || stored.polled != self.member_counts_if_ready()
+        stored.polled.is_none() || stored.polled != self.live_members_if_ready()
     }
 
-    fn member_counts_if_ready(&self) -> Option<(usize, u32)> {
-        let table = &self.members.table;
-        let counts = (table.live_len(), table.lacking_len(Capability::LargeWrites));
-        self.readiness().is_ready().then_some(counts)
+    fn live_members_if_ready(&self) -> Option<usize> {
+        let live = self.members.table.live_len();
+        self.readiness().is_ready().then_some(live)
     }
 
     /// Writes the `Format` record.
     fn store_owner(&self, stored: &mut Stored, batch: &mut StoreBatch) {
-        let format = self.store_format(stored);
-        stored.format = Some(format);
-        let mut owner = alloc::vec![format];
+        stored.format = Some(FORMAT);
+        let mut owner = alloc::vec![FORMAT];
         let name = self.members.name_of(self.env.own_id);
         codec::append(&mut owner, &(name.as_str(), &*self.env.config.cluster));
-        if let Some(outdated) = &stored.outdated {
-            owner.push(u8::try_from(outdated.len()).unwrap_or(u8::MAX));
-            for (id, name) in outdated {
-                codec::append(&mut owner, &(id.as_u64(), name.as_str()));
-            }
-            #[cfg(feature = "map")]
-            stored.peak.encode(&mut owner);
-        }
-        batch.put(RecordKey::Format, &owner);
-    }
-
-    /// The earliest format that can hold the node's state, which keeps a downgrade possible.
-    fn store_format(&self, stored: &Stored) -> u8 {
-        let format = stored.format.unwrap_or(BASE_FORMAT);
+        // The length of a list that is no longer used.
+        owner.push(0);
         #[cfg(feature = "map")]
-        if self.shared_map.map().state_bytes() > 0 {
-            return crate::api::store::FORMAT;
-        } else if self.shared_map.map().has_extended_writes() {
-            return EXTENDED_FORMAT;
-        }
-        // A build without the map leaves the stored writes in place.
-        if cfg!(feature = "map") {
-            format.min(EXTENDED_FORMAT)
-        } else {
-            format
-        }
+        stored.peak.encode(&mut owner);
+        batch.put(RecordKey::Format, &owner);
     }
 
     fn store_attributes(&self, stored: &mut Stored, batch: &mut StoreBatch) {
@@ -247,10 +207,9 @@ impl Node {
     /// Whether to compare the members with the stored ones now.
     fn is_scan_due(&self, stored: &mut Stored) -> bool {
         let (now, table) = (self.env.now, &self.members.table);
-        let counts = (table.len(), table.lacking_len(Capability::LargeWrites));
         if let Some((at, before)) = stored.scanned {
             // Store new members promptly, because all nodes may be killed just after they have met.
-            let wait = match counts == before {
+            let wait = match table.len() == before {
                 true => ADDRESS_SCAN_INTERVALS,
                 false => u32::from(table.is_large()),
             };
@@ -258,7 +217,7 @@ impl Node {
                 return false;
             }
         }
-        stored.scanned = Some((now, counts));
+        stored.scanned = Some((now, table.len()));
         true
     }
 

@@ -32,6 +32,8 @@ mod member_state;
 mod messages;
 #[cfg(feature = "map")]
 mod nat;
+#[cfg(all(feature = "std", feature = "unstable"))]
+mod outdated;
 #[cfg(all(feature = "map", feature = "encryption"))]
 mod overtaking;
 #[cfg(feature = "std")]
@@ -154,6 +156,22 @@ fn entries_at(port: u16) -> Vec<u8> {
     log.write(0, ADDRESS, Some(&encode_address(address(port))));
     log.write(0, STATUS, Some(Declared::Up.encode()));
     log.after(0).rest().to_vec()
+}
+
+/// Makes a node learn a member that is up at this port, and whose datagrams it accepts.
+fn learn_supported(node: &mut Node, origin: u64, port: u16) {
+    use crate::model::member_log::attribute::CAPABILITIES;
+
+    let mut log = Log::new(Generation::ZERO);
+    log.write(0, ADDRESS, Some(&encode_address(address(port))));
+    log.write(0, CAPABILITIES, Some(&crate::Capability::own_set()));
+    log.write(0, STATUS, Some(Declared::Up.encode()));
+    let whole = Delta {
+        upto: 3,
+        frontier: 3,
+        ..delta(origin, generation_after(0), log.after(0).rest())
+    };
+    push(node, at(1), whole);
 }
 
 /// The entries of a member at this port that publishes these votes.

@@ -72,9 +72,7 @@ impl Node {
             &mut self.effects,
             self.failure.votes(),
         );
-        #[cfg(feature = "store")]
-        (self.local).review_awaited(&self.env, &mut self.members, &mut self.effects);
-        self.effects.emit_outdated(&self.env, &self.members);
+        self.effects.emit_missing_channel(&self.env, &self.members);
         self.failure
             .sweep(&self.env, &self.members, &mut self.effects);
         // Verdicts also depend on time: evidence expires, and down observers are replaced.

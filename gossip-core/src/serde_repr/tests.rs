@@ -226,7 +226,7 @@ fn events() -> Vec<Event> {
         Event::MemberOutdated {
             id,
             name: Name::new("a").unwrap(),
-            capability: crate::Capability::LargeWrites,
+            capability: crate::Capability::Protocol,
         },
         Event::BroadcastsMissed {
             from: id,

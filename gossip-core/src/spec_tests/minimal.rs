@@ -29,7 +29,7 @@ use crate::wire::message::{
 use crate::{Config, Node, SettingsDigest};
 
 /// The capabilities of a node that has no shared map (rule I1).
-const NO_MAP: &[u8] = &[0x20];
+const NO_MAP: &[u8] = &[0x20, 0, 1];
 
 /// A node that implements only the required part of the protocol.
 struct Minimal {

@@ -110,6 +110,15 @@ pub(crate) fn open(tag: ClusterTag, max: usize, datagram: &[u8]) -> Result<&[u8]
     Ok(body)
 }
 
+/// Writes the notice that refuses an outdated node: the shortest frame, with the next version. Every
+/// release reports that as a version mismatch, and none responds. `None` if the buffer is too small.
+pub(crate) fn write_refusal(tag: ClusterTag, buffer: &mut [u8]) -> Option<&[u8]> {
+    let [a, b, c, d] = tag.0;
+    let frame = buffer.first_chunk_mut()?;
+    *frame = [PROTOCOL_VERSION + 1, 0, a, b, c, d, 0, 0, 0, 0];
+    Some(frame)
+}
+
 /// The part of `buffer` that is available for the body.
 pub(crate) fn body(buffer: &mut [u8]) -> &mut [u8] {
     let end = buffer.len().saturating_sub(FRAME_TRAILER_BYTES);

@@ -1,9 +1,7 @@
 //! `gossip status`.
 
-use std::collections::BTreeSet;
-
 use clap::Args;
-use gossip_mio::gossip_core::{Readiness, Status as MemberStatus};
+use gossip_mio::gossip_core::{Capability, Readiness, Status as MemberStatus};
 
 use super::print::tone_of;
 use super::summary::{Summary, lasting, list, usage_tone};
@@ -126,9 +124,9 @@ fn members(status: &cluster::Status, lines: &mut Summary) {
     }
     if !status.outdated.is_empty() {
         let names = list(status.outdated.iter().map(|one| one.name.as_str()));
-        let lacks = status.outdated.iter().flat_map(|one| &one.lacks);
-        let lacks = list(lacks.collect::<BTreeSet<_>>());
-        lines.add("outdated", Doubt, format!("{names}: missing {lacks}"));
+        let remedy = Capability::Protocol.remedy();
+        let message = format!("{names}: refused, because the release is too old; {remedy}");
+        lines.add("outdated", Bad, message);
     }
     if status.unsettled_s > 0 {
         let message = format!(

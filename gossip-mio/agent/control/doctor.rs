@@ -347,10 +347,7 @@ fn check_capabilities(node: &Node) -> Finding {
     let mut is_fine = true;
     for capability in Capability::ALL {
         // A cargo feature that was left out calls for no upgrade.
-        let is_optional = matches!(
-            capability,
-            Capability::Messages | Capability::QueryRefusals | Capability::BroadcastChannel
-        );
+        let is_optional = *capability != Capability::Protocol;
         let members = node.members_without(*capability).map(|one| one.name());
         let members: Vec<_> = members.collect();
         if !members.is_empty() {

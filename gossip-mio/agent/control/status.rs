@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use gossip_mio::gossip_core::host::metrics::beyond_grace;
-use gossip_mio::gossip_core::{Name, Node, Status as MemberStatus};
+use gossip_mio::gossip_core::{Capability, Name, Node, Status as MemberStatus};
 
 use super::Control;
 use super::views::lacked_by;
@@ -262,13 +262,11 @@ fn unreachable(node: &Node) -> Vec<Unreachable> {
 }
 
 fn outdated(node: &Node) -> Vec<Outdated> {
-    let members = node.members().filter_map(|member| {
-        let lacks = lacked_by(node, member.id());
-        (!lacks.is_empty()).then(|| Outdated {
-            id: member.id(),
-            name: member.name(),
-            lacks,
-        })
+    let members = node.members_without(Capability::Protocol);
+    let members = members.map(|member| Outdated {
+        id: member.id(),
+        name: member.name(),
+        lacks: lacked_by(node, member.id()),
     });
     members.take(MAX_STATUS_MEMBERS).collect()
 }

@@ -214,9 +214,9 @@ fn live(
     Arc::clone(shutdown).exit_after_node(handle.clone(), forget.clone())?;
     let outcome = event_loop.run(events);
     services.reload.handlers().finish(SHUTDOWN_GRACE);
-    // For a lost name, `outcome` has the advice that suits the agent.
+    // If the node has stopped on its own, `outcome` has the advice that suits the agent.
     if let Err(error) = handle.join()
-        && handle.read(Node::name_taken_by).is_none()
+        && handle.read(|node| node.name_taken_by().is_none() && node.outdated_cluster().is_none())
     {
         let message = format!("the transport failed: {error}; restart the agent");
         return Err(Failure::Runtime(message));

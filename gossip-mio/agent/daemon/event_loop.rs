@@ -141,6 +141,9 @@ impl EventLoop {
             }
         }
         self.log_suppressed_conflicts();
+        if let Some(reason) = self.handle.read(Node::outdated_cluster) {
+            return Err(Failure::Usage(reason.to_string()));
+        }
         match self.handle.read(Node::name_taken_by) {
             Some(address) => Err(Failure::Runtime(format!(
                 "a live node at {address} already has this name: choose another --name"

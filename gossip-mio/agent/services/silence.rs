@@ -122,7 +122,9 @@ impl Refusers {
         for (id, has_answered, has_refused) in outcomes {
             if let Some(member) = node.member(id) {
                 let known = all.entry((id, member.generation())).or_default();
-                known.can_answer |= has_answered || member.supports_diagnostics();
+                known.can_answer |= has_answered
+                    || (member.has_capability(Capability::Map)
+                        && member.has_capability(Capability::QueryRefusals));
                 known.refused_last = has_refused;
             }
         }

@@ -271,16 +271,6 @@ impl World {
         }
     }
 
-    /// Makes a running node advertise no capabilities, like version 0.2.0, until it restarts.
-    #[doc(hidden)]
-    pub fn withdraw_capabilities(&mut self, id: HostId) {
-        let process = self.hosts.get_mut(id.position()).map(|it| &mut it.process);
-        if let Some(Process::Running(node)) = process {
-            node.withdraw_capabilities();
-            self.settle(id);
-        }
-    }
-
     /// Reverts a running host to its state in `snapshot`, a world that has had the same history up to
     /// an earlier time. Its monotonic clock goes back too, and its wall clock until it is next set.
     pub fn revert(&mut self, id: HostId, mut snapshot: Self) {

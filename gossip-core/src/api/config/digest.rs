@@ -53,8 +53,8 @@ impl SettingsDigest {
         Self(u32::from_le_bytes([a, b, c, d]))
     }
 
-    /// The digest of `max_members` and `admit`. They are not part of [`Self::of`], whose value has
-    /// to stay the one that version 0.2.0 computes.
+    /// The digest of `max_members` and `admit`. They are not part of [`Self::of`], whose value is
+    /// a wire contract.
     pub(crate) fn of_membership(config: &Config) -> Self {
         let mut hasher = SipHasher24::new();
         hasher.write(&u64::from(config.max_members).to_le_bytes());

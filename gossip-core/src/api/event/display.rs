@@ -225,10 +225,8 @@ fn describe(event: &Event, f: &mut Escaping<'_, '_>) -> fmt::Result {
         Event::MemberOutdated {
             name, capability, ..
         } => {
-            write!(
-                f,
-                "member {name} does not support {capability}, which the cluster uses: upgrade it"
-            )
+            let remedy = capability.remedy();
+            write!(f, "member {name} does not support {capability}: {remedy}")
         }
         Event::BroadcastsMissed {
             from, first, last, ..

@@ -38,7 +38,7 @@ pub(crate) const SETTINGS: &[u8] = &[9];
 /// The digest of `max_members` and `admit`, in four bytes. Without this entry they are unknown.
 pub(crate) const MEMBERSHIP_SETTINGS: &[u8] = &[10];
 
-/// The member's capabilities, as a bit set without trailing zero bytes. Absent if it has none.
+/// The member's capabilities, and its protocol level.
 pub(crate) const CAPABILITIES: &[u8] = &[11];
 
 /// The member's network coordinate. Absent unless it has opted in.
@@ -47,9 +47,7 @@ pub(crate) const COORDINATE: &[u8] = &[12];
 /// The state of the member's stream on the broadcast channel. Absent until it has used the channel.
 pub(crate) const CHANNEL_MARKER: &[u8] = &[14];
 
-/// An outdated member that this one remembers from its store and has not seen since: its id, the
-/// number of further ones, and its name. Absent if there is none.
-pub(crate) const AWAITED_MEMBER: &[u8] = &[16];
+// Key 16 is reserved: release 0.11.0 may write it.
 
 /// The dot of a write of a shared key, followed by its holder unless that is this member.
 pub(crate) const MAP_WITNESS: &[u8] = &[17];
@@ -61,8 +59,7 @@ pub(crate) fn user_key(key: &[u8]) -> Option<&str> {
         .filter(|text| !text.chars().any(char::is_control))
 }
 
-/// The status of a leaving member that still answers the queries that it has. Releases up to 0.4.0
-/// read it as `Up`, so they too keep waiting for those answers.
+/// The status of a leaving member that still answers the queries that it has.
 const DRAINING: u8 = 4;
 
 /// The status that a member declares for itself.
@@ -103,7 +100,7 @@ impl Declared {
 /// What became of a removed member, as far as the node that removed it knew.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// The member, or the node that removed it, does not fold counters.
+    /// The member had no map, or its log had not arrived.
     Unknown,
     /// It had left.
     Left,
@@ -138,7 +135,7 @@ pub(crate) fn encode_up(since: UnixTime) -> [u8; 7] {
     [status.unwrap_or_default(), a, b, c, d, e, f]
 }
 
-/// Encodes the draining status. The time is for the releases that read it as `Up`.
+/// Encodes the draining status. It keeps the time, by which members are ordered.
 pub(crate) fn encode_draining(up_since: UnixTime) -> [u8; 7] {
     let [_, a, b, c, d, e, f] = encode_up(up_since);
     [DRAINING, a, b, c, d, e, f]

@@ -21,7 +21,7 @@ use alloc::vec::Vec;
 use super::attribute::{CAPABILITIES, Declared, Fate, MEMBER_TOMBSTONE, STATUS};
 use super::broadcast;
 use super::entry::{Entries, Entry};
-use crate::base::capability::reads_folds;
+use crate::base::capability::Capability;
 use crate::base::compact::ShortList;
 use crate::base::identity::Generation;
 use content::Content;
@@ -292,9 +292,10 @@ impl Log {
     /// Turns the log into a member tombstone: a single entry whose `age` is the time of the
     /// removal. All earlier versions count as collected.
     pub(crate) fn make_tombstone(&mut self, age: u64) {
+        let set = self.get(CAPABILITIES).unwrap_or_default();
         let fate = if self.get(STATUS).map(Declared::decode) == Some(Declared::Left) {
             Fate::Left
-        } else if self.get(CAPABILITIES).is_some_and(reads_folds) {
+        } else if Capability::Map.is_in(set) {
             Fate::Lost
         } else {
             Fate::Unknown

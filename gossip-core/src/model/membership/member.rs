@@ -8,7 +8,7 @@ use super::ownership::{
     ContactFields, DoubtFields, FlapFields, Key, PushFields, TableFields, ValidationFields,
 };
 use crate::api::config::{DEFAULT_NEIGHBOURS, SettingsDigest};
-use crate::base::capability::{Capability, CapabilitySet};
+use crate::base::capability::Capability;
 use crate::base::identity::{Generation, Name, NodeId, is_reachable};
 use crate::base::time::{Instant, UnixTime};
 use crate::model::member_log::attribute::{
@@ -236,27 +236,11 @@ impl Record {
             && matches!(self.declared(), Declared::Joining | Declared::Up)
     }
 
-    /// Whether the member may have a shared map. Release 0.2.0 does not declare that it has none.
+    /// Whether the member may have a shared map: its log does not show that it has none.
     #[cfg(feature = "map")]
     pub(crate) fn has_map(&self) -> bool {
-        self.has_capability(Capability::Batches) || self.lacks(Capability::Batches)
-    }
-
-    /// Whether the member combines the folds of a counter.
-    #[cfg(feature = "map")]
-    pub(crate) fn reads_folds(&self) -> bool {
-        self.log
-            .get(CAPABILITIES)
-            .is_some_and(crate::base::capability::reads_folds)
-    }
-
-    /// Whether the member may have a map, but would count concurrent folds twice (rule M26f).
-    #[cfg(feature = "map")]
-    pub(crate) fn prevents_folds(&self) -> bool {
-        self.state != MemberState::Removed
-            && self.shows_capabilities()
-            && self.has_map()
-            && !self.reads_folds()
+        let set = self.log.get(CAPABILITIES);
+        set.is_none_or(|set| Capability::Map.is_in(set))
     }
 
     /// When the member came up, according to its log.
@@ -275,22 +259,13 @@ impl Record {
         set.is_some_and(|set| capability.is_in(set))
     }
 
-    /// The capabilities that the member needs but does not advertise.
-    pub(super) fn lacking(&self) -> CapabilitySet {
-        CapabilitySet::lacking_in(self.log.get(CAPABILITIES).unwrap_or_default())
-    }
-
-    /// Whether the member needs a capability but does not advertise it. A member that declares that
-    /// it has no map needs no map capability.
-    pub(crate) fn lacks(&self, capability: Capability) -> bool {
-        self.lacking().contains(capability)
-    }
-
-    /// Whether enough of the log has arrived to show the capabilities. They precede the status, and
-    /// are among the first entries.
-    pub(super) fn shows_capabilities(&self) -> bool {
-        const MAX_FIRST_ENTRIES: u64 = 8;
-        self.log.known().1 >= MAX_FIRST_ENTRIES || self.log.get(STATUS).is_some()
+    /// The member's capability set. `None` until enough of its log has arrived to show it: the set
+    /// precedes the status (rule U1).
+    pub(crate) fn advertised(&self) -> Option<&[u8]> {
+        match self.log.get(CAPABILITIES) {
+            None if self.log.get(STATUS).is_some() => Some(&[]),
+            set => set,
+        }
     }
 
     /// How many neighbours the member observes.

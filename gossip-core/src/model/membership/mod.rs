@@ -23,7 +23,7 @@ mod buckets;
 pub(crate) mod capacity;
 pub(crate) mod change;
 pub(crate) mod datacenter;
-pub(crate) mod lacking;
+mod lacking;
 pub(crate) mod loss;
 pub(crate) mod member;
 pub(crate) mod observers;

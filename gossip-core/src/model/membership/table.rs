@@ -36,13 +36,13 @@ use siphasher::sip::SipHasher13;
 
 use super::buckets::Buckets;
 use super::datacenter::{DatacenterId, Datacenters};
-use super::lacking::{Lacking, outdated_in};
+use super::lacking::{Lacking, is_lacking};
 use super::member::{MemberState, Record, Report};
 use super::ownership::{Group, Key, ReportFields, TableFields};
 use super::region::{Region, SPLIT_BITS};
 use super::ring::Liveness;
 use crate::api::config::DEFAULT_NEIGHBOURS;
-use crate::base::capability::{Capability, CapabilitySet};
+use crate::base::capability::Capability;
 use crate::base::growth::grow;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
@@ -271,22 +271,15 @@ impl Table {
         self.datacenters.down()
     }
 
-    /// Whether a member that counts under rule U1a lacks a capability, or may lack it because its
-    /// log is incomplete. O(1).
+    /// Whether [`Self::lacking`] has any member. O(1).
     pub(crate) fn any_lacks(&self, capability: Capability) -> bool {
-        self.lacking_len(capability) > 0
+        self.lacking.any(capability)
     }
 
-    /// The number of members for which [`Self::any_lacks`] holds.
-    pub(crate) fn lacking_len(&self, capability: Capability) -> u32 {
-        self.lacking.count(capability)
-    }
-
-    /// The members that count under rule U1a and are known to lack a capability. O(members).
-    pub(crate) fn outdated(&self, capability: Capability) -> impl Iterator<Item = &Record> {
-        self.iter().filter(move |record| {
-            outdated_in(record).contains(capability) && record.shows_capabilities()
-        })
+    /// The live and down members that are known to lack a capability (rule U1a). O(members).
+    pub(crate) fn lacking(&self, capability: Capability) -> impl Iterator<Item = &Record> {
+        self.iter()
+            .filter(move |record| is_lacking(record, capability))
     }
 
     /// The record at a position, in the order of the ids.
@@ -413,8 +406,7 @@ impl Table {
         };
         grow(&mut self.records);
         let record = Record::new(id, now);
-        self.lacking
-            .update(CapabilitySet::EMPTY, Lacking::of(&record));
+        self.lacking.update(Lacking::NOTHING, Lacking::of(&record));
         self.records.push(record);
         self.index.add(&self.records, slot);
         self.order.add(&self.records, id, slot);

@@ -311,13 +311,6 @@ impl Map {
         self.rejects_origin(self.own)
     }
 
-    /// Whether the replica holds a write with a long key or a large value, which release 0.2.0
-    /// cannot decode.
-    #[must_use]
-    pub const fn has_extended_writes(&self) -> bool {
-        self.writes.slab().has_extended()
-    }
-
     pub(crate) const fn section_watches(&self) -> &SectionWatches {
         &self.section_watches
     }

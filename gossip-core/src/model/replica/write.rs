@@ -11,9 +11,7 @@ use super::counter::fold::mix;
 use super::delta::codec::EncodedItems;
 use super::section::{Section, is_reserved};
 use crate::base::hlc::Stamp;
-use crate::base::key_value::{
-    MAX_KEY, MAX_MAP_KEY, MAX_MAP_VALUE, MAX_VALUE, Policy, is_printable,
-};
+use crate::base::key_value::{MAX_MAP_KEY, MAX_MAP_VALUE, Policy, is_printable};
 use crate::base::origin::Origin;
 use crate::base::{codec, fixed};
 
@@ -145,13 +143,6 @@ impl<'a> Write<'a> {
             context: reader.bytes()?,
         };
         reader.rest().is_empty().then_some(write)
-    }
-
-    /// Whether the write exceeds what release 0.2.0 can decode. A store that holds such a write has
-    /// format 2.
-    #[must_use]
-    pub fn is_extended(&self) -> bool {
-        self.key.len() > MAX_KEY || self.value.is_some_and(|value| value.len() > MAX_VALUE)
     }
 
     /// The version of the write whose encoding starts with `prefix`, if `prefix` includes it.
@@ -400,7 +391,6 @@ mod tests {
             let bytes = write.encode();
             assert_eq!(Write::decode(&bytes), Some(write));
             assert_eq!(key_of(&bytes), key);
-            assert_eq!(write.is_extended(), length > 64);
         }
     }
 

@@ -4,7 +4,6 @@ use core::time::Duration;
 
 use super::*;
 use crate::api::batch::{AtomicBatch, MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS};
-use crate::base::capability::Capability;
 use crate::base::key_value::{MAX_MAP_VALUE, Policy};
 
 fn key(text: &str) -> Key {
@@ -90,21 +89,6 @@ fn unresolved_siblings_reject_the_batch() {
     play(&mut nodes, 0, 2000);
     let result = apply(&mut nodes[0], pair().delete(key("c")));
     assert_eq!(result, Err(CommandError::Unresolved { siblings: 2 }));
-}
-
-#[test]
-fn a_batch_of_several_keys_needs_the_capability_on_every_member() {
-    let mut node = node();
-    push(
-        &mut node,
-        at(1),
-        delta(5, generation_after(0), &entries_at(5)),
-    );
-    let Err(CommandError::MissingCapability { capability, .. }) = apply(&mut node, pair()) else {
-        panic!("the member has no capabilities")
-    };
-    assert_eq!(capability, Capability::Batches);
-    apply(&mut node, AtomicBatch::new().put(key("a"), bytes(1))).unwrap();
 }
 
 #[test]

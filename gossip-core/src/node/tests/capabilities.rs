@@ -1,4 +1,4 @@
-//! The size limits of commands, and the capability check for long keys and large values.
+//! The size limits of commands, and writes that need no capability.
 
 use std::string::ToString;
 
@@ -6,13 +6,7 @@ use super::*;
 use crate::base::capability::Capability;
 use crate::base::key_value::{MAX_KEY, MAX_VALUE};
 use crate::base::query_id::{QueryId, Targets};
-use crate::model::member_log::attribute::CAPABILITIES;
-use crate::model::membership::MemberState;
 use crate::wire::datagram::read_query;
-
-const UNKNOWN: Result<(), CommandError> = Err(CommandError::ClusterUnknown {
-    capability: Capability::LargeWrites,
-});
 
 fn key(len: usize) -> Key {
     Key::new(&"k".repeat(len)).unwrap()
@@ -28,12 +22,6 @@ fn run(node: &mut Node, command: Command) -> Result<(), CommandError> {
 
 fn put_large(node: &mut Node) -> Result<(), CommandError> {
     run(node, Command::put(key(1), value(MAX_VALUE + 1)))
-}
-
-fn pair() -> [Node; 2] {
-    let mut nodes = [node_with("a", 1, |_| {}), node_with_seed("b", 2, 1)];
-    play(&mut nodes, 0, 2000);
-    nodes
 }
 
 #[test]
@@ -124,64 +112,6 @@ fn put_error(node: &mut Node, len: usize) -> std::string::String {
 }
 
 #[test]
-fn an_old_member_blocks_large_writes_until_it_is_removed() {
-    let mut nodes = pair();
-    for len in [70, 71] {
-        run(&mut nodes[0], Command::put(key(len), value(1))).unwrap();
-    }
-    nodes[1].withdraw_capabilities();
-    play(&mut nodes, 2000, 3000);
-    let [node, old] = &mut nodes;
-    assert_eq!(
-        put_error(node, MAX_VALUE + 1),
-        "member b does not support map keys over 64 bytes or values over 1024 bytes: upgrade it"
-    );
-    for command in [
-        Command::put(key(70), value(1)),
-        Command::Add {
-            key: key(65),
-            by: 1,
-        },
-        Command::Resolve {
-            key: key(65),
-            value: None,
-        },
-        Command::Resolve {
-            key: key(1),
-            value: Some(value(2000)),
-        },
-    ] {
-        let result = run(node, command);
-        assert!(matches!(
-            result,
-            Err(CommandError::MissingCapability { .. })
-        ));
-    }
-    for command in [
-        Command::put(key(MAX_KEY), value(MAX_VALUE)),
-        Command::Delete { key: key(70) },
-        Command::Resolve {
-            key: key(71),
-            value: None,
-        },
-    ] {
-        assert_eq!(run(node, command), Ok(()));
-    }
-    for (state, counts) in [
-        (MemberState::Down, true),
-        (MemberState::Left, true),
-        (MemberState::Live, true),
-        (MemberState::Removed, false),
-    ] {
-        node.members.table.set_state(old.id(), at(3000), state);
-        assert_eq!(
-            node.members.table.any_lacks(Capability::LargeWrites),
-            counts
-        );
-    }
-}
-
-#[test]
 fn an_expired_long_key_can_be_resolved_beyond_the_local_limit() {
     let mut nodes = [
         node_with("a", 1, |_| {}),
@@ -209,202 +139,33 @@ fn an_expired_long_key_can_be_resolved_beyond_the_local_limit() {
 }
 
 #[test]
-fn a_member_that_declares_no_map_does_not_block_large_writes() {
-    let mut nodes = pair();
-    let other = &mut nodes[1];
-    (other.effects).publish(&other.env, &mut other.members, CAPABILITIES, Some(&[0x20]));
-    play(&mut nodes, 2000, 3000);
+fn large_writes_batches_and_member_state_work_from_the_start() {
+    let mut nodes = [node_with_seed("b", 2, 1)];
     assert_eq!(put_large(&mut nodes[0]), Ok(()));
-    assert_eq!(nodes[0].members_without(Capability::LargeWrites).count(), 0);
-    assert_eq!(nodes[0].members_without(Capability::Messages).count(), 1);
+    let batch = crate::AtomicBatch::new()
+        .put(key(2), value(1))
+        .put(key(MAX_KEY + 1), value(1));
+    assert_eq!(run(&mut nodes[0], Command::batch(batch.clone())), Ok(()));
+    assert_eq!(run(&mut nodes[0], Command::update_state(batch)), Ok(()));
+    play(&mut nodes, 0, 4000);
+    let [alone] = nodes;
+    assert!(!alone.readiness().is_ready());
+
+    let id = alone.id();
+    let mut nodes = [alone, node()];
+    play(&mut nodes, 4000, 9000);
+    for len in [1, 2, MAX_KEY + 1] {
+        assert!(nodes[1].get(&key(len)).is_some(), "{len}");
+    }
+    assert_eq!(nodes[1].member(id).unwrap().state_entries("").count(), 2);
 }
 
 #[test]
-fn a_node_with_silent_seeds_accepts_large_writes_only_if_it_is_ready() {
-    for (ports, bootstrap, expected) in [
-        (&[1][..], false, UNKNOWN),
-        (&[2, 1], false, Ok(())),
-        (&[2], false, Ok(())),
-        (&[1], true, Ok(())),
-    ] {
-        let mut nodes = [node_with("b", 2, |config| {
-            config.seeds = ports.iter().copied().map(address).collect();
-            config.bootstrap = bootstrap;
-        })];
-        assert_eq!(put_large(&mut nodes[0]), UNKNOWN, "joining");
-        play(&mut nodes, 0, 4000);
-        assert_eq!(put_large(&mut nodes[0]), expected, "{ports:?}");
-        assert_eq!(nodes[0].readiness().is_ready(), expected.is_ok());
-        let [alone] = nodes;
-        let mut nodes = [alone, node()];
-        play(&mut nodes, 4000, 9000);
-        assert_eq!(put_large(&mut nodes[0]), Ok(()), "{ports:?}");
-    }
-}
-
-#[test]
-fn a_restored_node_that_is_ready_alone_is_blocked_only_by_an_outdated_member() {
-    for is_outdated in [false, true] {
-        let mut nodes = [restored(&store_with(is_outdated), 4)];
-        play(&mut nodes, 4000, 8000);
-        assert!(nodes[0].readiness().is_ready());
-        assert_eq!(blocker(&mut nodes[0]).is_some(), is_outdated);
-    }
-}
-
-#[test]
-fn a_log_that_ends_before_the_capabilities_does_not_block_large_writes() {
-    use crate::model::member_log::attribute::NAME;
-    use crate::model::member_log::log::Log;
-
-    let [mut node, other] = pair();
-    let table = &mut node.members.table;
-    table.replace_log(other.id(), |log| Log::new(log.generation()));
-    table.change_log(other.id(), |log| log.write(0, NAME, Some(b"b")));
-    assert_eq!(put_large(&mut node), Ok(()));
-}
-
-#[test]
-fn an_old_member_is_reported_once_a_minute_if_a_capability_is_in_use() {
-    for is_in_use in [false, true] {
-        let mut nodes = [node(), node_with_seed("b", 2, 1)];
-        if is_in_use {
-            put_large(&mut nodes[0]).unwrap();
-        }
-        nodes[1].withdraw_capabilities();
-        let emitted = play(&mut nodes, 0, 70_000).swap_remove(0);
-        let reports = emitted
-            .iter()
-            .filter(|it| matches!(it, Event::MemberOutdated { .. }));
-        let reports: Vec<_> = reports.map(Event::to_string).collect();
-        assert_eq!(reports.len(), if is_in_use { 2 } else { 0 }, "{reports:?}");
-        assert!(
-            reports
-                .iter()
-                .all(|it| it.starts_with("member b does not support map keys"))
-        );
-    }
-}
-
-type Records = std::collections::BTreeMap<Vec<u8>, Vec<u8>>;
-
-/// Node `a`, started from `records` at this second.
-fn restored(records: &Records, second: u64) -> Node {
-    let identity = Identity::new("a", address(1)).unwrap();
-    let wall = WALL.saturating_add(Duration::from_secs(second));
-    let config = config(|config| config.remove_after = Duration::from_secs(100));
-    Node::restore(config, identity, [2; 32], at(second * 1000), wall, records).unwrap()
-}
-
-/// A node that starts at this second, with `a` as its seed.
-fn joiner(name: &str, port: u16, second: u64) -> Node {
-    let identity = Identity::new(name, address(port)).unwrap();
-    let wall = WALL.saturating_add(Duration::from_secs(second));
-    let config = config(|config| config.seeds = [address(1)].into());
-    Node::new(config, identity, [3; 32], at(second * 1000), wall).unwrap()
-}
-
-fn save(node: &mut Node, records: &mut Records) {
-    for (key, value) in node.poll_store().unwrap_or_default().iter() {
-        match value {
-            Some(value) => records.insert(key.to_vec(), value.to_vec()),
-            None => records.remove(key),
-        };
-    }
-}
-
-/// The store of `a` after three seconds with `b` and `c`.
-fn store_with(is_c_outdated: bool) -> Records {
-    let mut records = Records::new();
-    let mut nodes = [restored(&records, 0), joiner("b", 2, 0), joiner("c", 3, 0)];
-    play(&mut nodes, 0, 2000);
-    save(&mut nodes[0], &mut records);
-    if is_c_outdated {
-        nodes[2].withdraw_capabilities();
-    }
-    play(&mut nodes, 2000, 3000);
-    save(&mut nodes[0], &mut records);
-    records
-}
-
-fn blocker(node: &mut Node) -> Option<NodeId> {
-    match put_large(node) {
-        Ok(()) => None,
-        Err(CommandError::MissingCapability { member, .. }) => Some(member),
-        Err(error) => panic!("{error}"),
-    }
-}
-
-#[test]
-#[ignore = "long"]
-fn an_old_member_that_is_away_blocks_large_writes_across_restarts_of_all_others() {
-    let id = joiner("c", 3, 0).id();
-    for remedy in ["upgrade", "forget", "timeout"] {
-        let mut records = store_with(true);
-        let mut nodes = [restored(&records, 4)];
-        play(&mut nodes, 4000, 5000);
-        save(&mut nodes[0], &mut records);
-        // Only `a` has a store.
-        let mut nodes = std::vec![restored(&records, 6), joiner("b", 2, 6)];
-        play(&mut nodes, 6000, 40_000);
-        for node in &mut nodes {
-            assert!(put_error(node, MAX_VALUE + 1).starts_with("member c does not"));
-        }
-        match remedy {
-            "upgrade" => nodes.push(joiner("c", 3, 40)),
-            "forget" => run(&mut nodes[0], Command::Forget { id }).unwrap(),
-            _ => {}
-        }
-        play(
-            &mut nodes,
-            40_000,
-            if remedy == "timeout" { 110_000 } else { 43_000 },
-        );
-        assert!(
-            nodes.iter_mut().all(|node| blocker(node).is_none()),
-            "{remedy}"
-        );
-    }
-}
-
-#[test]
-fn the_absent_members_of_an_earlier_release_count_as_old_unless_a_peer_kept_running() {
-    let c = joiner("c", 3, 0).id();
-    for (is_earlier, kept_running, expected) in [
-        (false, false, None),
-        (true, false, Some(c)),
-        (true, true, None),
-    ] {
-        let mut records = store_with(false);
-        if is_earlier {
-            assert_eq!(
-                records.get_mut(&[0][..]).unwrap().pop(),
-                Some(0),
-                "the empty list"
-            );
-        }
-        let mut nodes = [
-            restored(&records, 4),
-            joiner("b", 2, if kept_running { 0 } else { 4 }),
-        ];
-        play(&mut nodes, 4000, 40_000);
-        assert_eq!(nodes.each_mut().map(blocker), [expected; 2]);
-    }
-}
-
-#[test]
-fn a_restored_node_reports_an_old_member_that_cannot_sync_its_map() {
-    let mut records = Records::new();
-    let mut nodes = [restored(&records, 0)];
-    play(&mut nodes, 0, 1000);
-    put_large(&mut nodes[0]).unwrap();
-    save(&mut nodes[0], &mut records);
-    let mut nodes = [restored(&records, 2), joiner("b", 2, 2)];
-    nodes[1].withdraw_capabilities();
-    let emitted = play(&mut nodes, 2000, 6000).swap_remove(0);
-    assert!(
-        emitted
-            .iter()
-            .any(|it| matches!(it, Event::MemberOutdated { .. }))
-    );
+fn a_member_without_a_map_does_not_block_large_writes() {
+    let mut nodes = [node(), node_with_seed("b", 2, 1)];
+    nodes[1].emulate_build_without(&[Capability::Map]);
+    play(&mut nodes, 0, 3000);
+    assert_eq!(put_large(&mut nodes[0]), Ok(()));
+    assert_eq!(nodes[0].members_without(Capability::Map).count(), 1);
+    assert_eq!(nodes[0].members_without(Capability::Messages).count(), 0);
 }

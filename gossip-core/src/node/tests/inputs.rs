@@ -171,9 +171,7 @@ fn a_silent_member_without_other_votes_is_suspect_until_its_refutation_is_overdu
     // Heartbeats identify their sender by the upper bytes of its id, so those must differ.
     let id = |member: u64| NodeId::from_u64(member << 48);
     for member in 5..=8 {
-        let entries = entries_at(member);
-        let origin = id(member.into()).as_u64();
-        push(&mut node, at(1), delta(origin, generation, &entries));
+        learn_supported(&mut node, id(member.into()).as_u64(), member);
     }
     let status = |node: &Node| node.member(id(5)).unwrap().status();
     for second in 1..60 {

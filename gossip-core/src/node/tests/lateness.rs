@@ -1,7 +1,6 @@
 //! The lateness in the acknowledgements of a flow (rule J2).
 
 use super::*;
-use crate::model::member_log::attribute::CAPABILITIES;
 use crate::wire::datagram::Datagram;
 use crate::wire::dissect::Dissection;
 use crate::wire::flow::read_lateness;
@@ -54,19 +53,6 @@ fn a_late_receiver_reports_the_gap_between_its_turns() {
 #[test]
 fn a_prompt_receiver_reports_nothing() {
     assert!(reports(2, |_| ()).iter().all(Vec::is_empty));
-}
-
-#[test]
-fn nothing_is_reported_to_a_member_without_the_capability() {
-    let reports = reports(50, |writer| {
-        let id = writer.id();
-        writer.members.table.change_log(id, |log| {
-            let set = log.get(CAPABILITIES).unwrap();
-            let older = [set[0], set[1] & !0x08];
-            log.write(0, CAPABILITIES, Some(&older));
-        });
-    });
-    assert!(reports.iter().all(Vec::is_empty), "{reports:?}");
 }
 
 #[test]

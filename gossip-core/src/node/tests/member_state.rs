@@ -118,7 +118,7 @@ fn a_watch_coalesces_writes_and_overflows_only_within_its_prefix() {
 }
 
 #[test]
-fn a_joining_node_reads_watches_and_expires_its_state_without_publishing_it() {
+fn a_joining_node_reads_watches_and_expires_its_state() {
     let mut node = node_with_seed("b", 2, 1);
     let mut watcher = node.begin_state_watch("in/");
     assert_eq!(changes(&mut node, &mut watcher), []);
@@ -143,11 +143,10 @@ fn a_joining_node_reads_watches_and_expires_its_state_without_publishing_it() {
     );
     update(&mut node, AtomicBatch::new().delete("out".parse().unwrap())).unwrap();
     assert_eq!(own(&node).state_entries("").count(), 0);
-    assert_eq!(node.map().logs(), 0);
 }
 
 #[test]
-fn a_replication_wait_covers_state_that_is_not_published_yet() {
+fn a_replication_wait_covers_state_from_before_the_join() {
     let expecting = node_with("b", 2, |config| {
         (config.seeds, config.expect) = ([address(1)].into(), 3);
     });
@@ -155,7 +154,7 @@ fn a_replication_wait_covers_state_that_is_not_published_yet() {
     update(&mut nodes[1], put("k", "v")).unwrap();
     let wait = nodes[1].begin_replication_wait(at(1), 2).unwrap();
     play(&mut nodes[..2], 1, 2000);
-    assert_eq!(nodes[1].replicas(&wait), 0);
+    assert_eq!(nodes[1].replicas(&wait), 1);
     play(&mut nodes, 2000, 6000);
     assert_eq!(nodes[1].replicas(&wait), 2);
     assert!(nodes[2].member(nodes[1].id()).unwrap().state("k").is_some());

@@ -359,7 +359,7 @@ fn a_message_to_the_node_itself_is_delivered_locally() {
 }
 
 #[test]
-fn a_send_fails_for_a_member_that_is_unknown_incomplete_or_old() {
+fn a_send_fails_for_a_member_that_is_unknown_incomplete_or_without_messages() {
     let mut node = node();
     let id = NodeId::from_u64;
     let (whole, partial) = (entries_at(5), entries_with_votes(6, &[]));
@@ -373,11 +373,11 @@ fn a_send_fails_for_a_member_that_is_unknown_incomplete_or_old() {
         CommandError::MissingCapability { member, others: 0, .. } if member == id(5)
     ));
     let lacking = node.members_without(Capability::Messages).map(|it| it.id());
-    assert_eq!(lacking.collect::<Vec<_>>(), [id(5), id(6)]);
+    assert_eq!(lacking.collect::<Vec<_>>(), [id(5)]);
     let error = require(Capability::Messages, node.members.table.iter()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "member ? does not support direct messages: upgrade it and 1 more if older than 0.3.0; otherwise build with the `messages` feature"
+        "member ? does not support direct messages: build it with the `messages` feature (the same holds for 1 more)"
     );
 }
 

@@ -72,8 +72,9 @@ fn nothing_is_padded_for_a_member_without_the_capability() {
     let mut nodes = pair();
     let id = nodes[1].id();
     nodes[1].members.table.change_log(id, |log| {
-        let older = log.get(CAPABILITIES).unwrap()[0] & !FLOWS_BIT;
-        log.write(0, CAPABILITIES, Some(&[older]));
+        let mut set = log.get(CAPABILITIES).unwrap().to_vec();
+        set[0] &= !FLOWS_BIT;
+        log.write(0, CAPABILITIES, Some(&set));
     });
     play(&mut nodes, 0, 2000);
     assert_eq!(padded_lengths(&mut nodes, 500).len(), 0);

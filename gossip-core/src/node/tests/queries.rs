@@ -27,11 +27,7 @@ fn question() -> Vec<u8> {
 
 fn node_with_a_member() -> Node {
     let mut node = node();
-    push(
-        &mut node,
-        at(1),
-        delta(5, generation_after(0), &entries_at(5)),
-    );
+    learn_supported(&mut node, 5, 5);
     sent(&mut node, at(1));
     events(&mut node);
     node

@@ -79,9 +79,8 @@ fn equal_settings_are_not_reported_in_any_order() {
     assert_eq!(reports(&mut nodes), [0, 0]);
 }
 
-/// Version 0.2.0 compares the first digest only and never publishes the second.
 #[test]
-fn a_node_of_version_0_2_0_with_equal_settings_does_not_look_different() {
+fn a_member_without_the_second_digest_does_not_look_different() {
     let change: Change = |config| config.max_members = 500;
     let mut new = node_with("a", 1, change);
     assert_eq!(own(&new).settings(), own(&node()).settings());

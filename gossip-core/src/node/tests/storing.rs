@@ -260,17 +260,12 @@ fn a_store_of_the_second_format_is_read_by_all_later_versions() {
 }
 
 #[test]
-fn a_store_has_format_2_only_once_it_holds_a_long_key_or_a_large_value() {
+fn a_store_keeps_long_keys_and_large_values() {
     for (key_bytes, value_bytes) in [(65, 0), (1, 1025), (512, 1 << 20)] {
         let (mut records, mut node) = stored();
-        put(&mut node, &"k".repeat(64), &"v".repeat(1024));
-        keep(&mut records, node.poll_store());
-        assert_eq!(records[&[0][..]][0], 1);
-        let mut node = restore("a", 1, WALL, &records, |_| ()).unwrap();
         let (key, value) = ("k".repeat(key_bytes), "v".repeat(value_bytes));
         put(&mut node, &key, &value);
         keep(&mut records, node.poll_store());
-        assert_eq!(records[&[0][..]][0], 2, "in the batch that holds the write");
         let node = restore("a", 1, WALL, &records, |_| ()).unwrap();
         assert!(read(&node, &key) == Some(value.into_bytes()));
     }
@@ -293,19 +288,21 @@ fn a_store_of_the_third_format_is_read_by_all_later_versions() {
 
 #[cfg(feature = "map")]
 #[test]
-fn a_store_has_format_3_only_while_it_holds_member_state() {
+fn the_format_records_of_earlier_releases_are_read_and_replaced() {
     let (mut records, mut node) = stored();
-    member_state::update(&mut node, member_state::put("shard/1", "10")).unwrap();
+    put(&mut node, "k", "v");
     keep(&mut records, node.poll_store());
-    assert_eq!(records[&[0][..]][0], 3);
-    let mut node = restore("a", 1, WALL, &records, |_| ()).unwrap();
-    for second in 1..70 {
-        node.handle_timeout(at(second * 1000));
+    let current = records[&[0][..]].clone();
+    let (empty_list, names) = current[1..].split_last().unwrap();
+    assert_eq!((current[0], *empty_list), (3, 0));
+    let no_list: &[u8] = &[];
+    for (format, list) in [(1, no_list), (2, &[0]), (2, &[1, 7, 1, b'c'])] {
+        records.insert([0].into(), [&[format], names, list].concat());
+        let mut node = restore("a", 1, WALL, &records, |_| ()).unwrap();
+        assert_eq!(read(&node, "k").unwrap(), b"v");
         keep(&mut records, node.poll_store());
-        let stored = restore("a", 1, WALL, &records, |_| ()).unwrap().metrics();
-        assert_eq!(records[&[0][..]][0] == 3, stored.map_member_state_bytes > 0);
+        assert_eq!(records[&[0][..]], current);
     }
-    assert_eq!(records[&[0][..]][0], 2);
 }
 
 #[test]

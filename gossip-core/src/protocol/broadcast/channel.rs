@@ -16,7 +16,6 @@ use super::sending::Sending;
 use super::stream::Stream;
 use super::streams::{DELIVERY_PAUSE, Streams, delivery_quota, live_sender};
 use crate::api::command::CommandError;
-use crate::base::capability::Capability;
 use crate::base::codec;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
@@ -116,7 +115,7 @@ impl Channel {
         {
             self.sending.publish_marker(env, members, effects, stream);
         }
-        (effects.capabilities).mark_in_use(Capability::BroadcastChannel);
+        effects.is_channel_in_use = true;
         self.set_timer(env, effects);
         Ok(())
     }
@@ -295,7 +294,7 @@ impl Channel {
                         }
                         // An earlier process may have sent it in its log.
                         if !stream.is_superseded {
-                            (effects.capabilities).mark_in_use(Capability::BroadcastChannel);
+                            effects.is_channel_in_use = true;
                         }
                         if let BroadcastHead::Push(push) = head
                             && let Some(held) = stream.mark_forwarded(number, push.tree)

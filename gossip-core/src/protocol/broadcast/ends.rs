@@ -11,13 +11,12 @@ use super::output::transmit;
 use super::repair::{MAX_ADVERTISED_STREAMS, any_bridge};
 use super::stream::Stream;
 use super::streams::{Streams, live_sender};
-use crate::base::capability::STREAM_ENDS_BIT;
 use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::base::rng::below;
 use crate::base::time::Instant;
 use crate::context::{BroadcastItem, Effects, Env, Members, Receiver};
-use crate::model::member_log::attribute::{CAPABILITIES, CHANNEL_MARKER};
+use crate::model::member_log::attribute::CHANNEL_MARKER;
 use crate::model::member_log::broadcast::ChannelMarker;
 use crate::model::membership::Audience;
 use crate::protocol::dissemination::timing::any_other;
@@ -72,10 +71,8 @@ pub(super) fn advertise_ends(
         .into_iter()
         .chain(bridge)
     {
-        if decodes_ends(members, to) {
-            let (to, head) = (Receiver::Member(to), BroadcastHead::Advertisement);
-            transmit(effects, to, head, Arc::clone(&items));
-        }
+        let (to, head) = (Receiver::Member(to), BroadcastHead::Advertisement);
+        transmit(effects, to, head, Arc::clone(&items));
     }
 }
 
@@ -90,10 +87,4 @@ fn lacks_marker(env: &Env, members: &Members, origin: Origin, stream: &Stream) -
         .filter(|_| !stream.is_superseded);
     let marker = sender.and_then(|sender| ChannelMarker::decode(sender.log().get(CHANNEL_MARKER)?));
     marker.map_or(0, |marker| marker.last) < stream.known_end(env.now).last
-}
-
-/// Whether a member would accept an end. Release 0.3.0 counts it as malformed.
-fn decodes_ends(members: &Members, id: NodeId) -> bool {
-    let set = (members.table.get(id)).and_then(|record| record.log().get(CAPABILITIES)?.first());
-    set.is_some_and(|byte| byte & STREAM_ENDS_BIT != 0)
 }

@@ -81,8 +81,8 @@ impl Confirmation {
         }
     }
 
-    /// Handles a staying member's message. An advertisement states its position, and release 0.3.0
-    /// responds with the broadcasts themselves. Returns whether more are confirmed now.
+    /// Handles a staying member's message. An advertisement states its position. Returns whether
+    /// more are confirmed now.
     pub(super) fn on_message(
         &mut self,
         env: &Env,
@@ -92,7 +92,7 @@ impl Confirmation {
     ) -> bool {
         let (before, own_origin) = (self.confirmed, origin_of(env.own_id, own));
         for part in parts {
-            let Some((after, upto)) = self.range(own) else {
+            let Some((_, upto)) = self.range(own) else {
                 break;
             };
             let (origin, number) = match (head, part) {
@@ -100,11 +100,6 @@ impl Confirmation {
                     BroadcastHead::Advertisement,
                     Numbered::Position { origin, number } | Numbered::Event { origin, number, .. },
                 ) => (origin, number),
-                (BroadcastHead::Response, Numbered::Event { origin, number, .. })
-                    if number.checked_sub(1) == Some(after) =>
-                {
-                    (origin, number)
-                }
                 _ => continue,
             };
             if origin == own_origin {
@@ -162,18 +157,14 @@ mod tests {
             confirmation.on_sent(number);
         }
         let origin = origin_of(context.env.own_id, &own);
-        let mut respond = |numbers: &[u64]| {
+        let mut receive = |head, after| {
             let mut bytes = Vec::new();
-            for number in numbers {
-                let after = number - 1;
-                codec::append(&mut bytes, &BroadcastPart::Stream { origin, after });
-                codec::append(&mut bytes, &BroadcastPart::Event { left: 1, content });
-            }
-            let parts = Parts::new(&bytes);
-            confirmation.on_message(&context.env, &own, BroadcastHead::Response, parts);
+            codec::append(&mut bytes, &BroadcastPart::Stream { origin, after });
+            confirmation.on_message(&context.env, &own, head, Parts::new(&bytes));
             confirmation.range(&own)
         };
-        assert_eq!(respond(&[1, 3, 4]), Some((1, 4)));
-        assert_eq!(respond(&[2, 3, 4]), None);
+        assert_eq!(receive(BroadcastHead::Response, 4), Some((0, 4)));
+        assert_eq!(receive(BroadcastHead::Advertisement, 1), Some((1, 4)));
+        assert_eq!(receive(BroadcastHead::Advertisement, 4), None);
     }
 }

@@ -149,11 +149,11 @@ pub(crate) fn collector(env: &Env, members: &Members, votes: &Votes) -> Option<D
 #[cfg(feature = "map")]
 const OFFER_FANOUT: usize = 4;
 
-/// Whether a member fetches what it is offered. Version 0.2.0 would request it as batches, in vain.
+/// Whether a member is known to have a map, and so fetches what it is offered.
 #[cfg(feature = "map")]
 pub(crate) fn understands_offers(members: &Members, id: NodeId) -> bool {
     let record = members.table.get(id);
-    record.is_some_and(|record| record.has_capability(Capability::LargeWrites))
+    record.is_some_and(|record| record.has_capability(Capability::Map))
 }
 
 /// Selects the members to which this node offers map writes on behalf of an id range (rule M10g).

@@ -60,7 +60,7 @@ pub(crate) struct Failure {
     /// with the start of that wait (rule D11).
     pub(super) awaiting_votes: compact::Map<NodeId, Instant>,
     /// The void votes of this node that await renewal or have been renewed, by subject (rule F16).
-    pub(super) renewals: Vec<(NodeId, Renewal)>,
+    pub(super) renewals: compact::Map<NodeId, Renewal>,
     /// Whether this node was allowed to contact other datacenters in its last round.
     pub(super) has_crossed: bool,
     /// The earliest time at which this node next decides which members are down.
@@ -118,7 +118,7 @@ impl Failure {
             waits_until: None,
             revivable: SmallVec::new(),
             awaiting_votes: compact::Map::default(),
-            renewals: Vec::new(),
+            renewals: compact::Map::default(),
             has_crossed: false,
             next_verdicts: Instant::ORIGIN,
             isolated: false,

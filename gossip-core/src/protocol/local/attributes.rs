@@ -8,7 +8,7 @@ use crate::api::event::Event;
 use crate::base::key_value::{Key, Value};
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::{
-    AWAITED_MEMBER, CAPABILITIES, CHANNEL_MARKER, COORDINATE, LOG_TOMBSTONE_DIVISOR, MAP_WITNESS,
+    CAPABILITIES, CHANNEL_MARKER, COORDINATE, LOG_TOMBSTONE_DIVISOR, MAP_WITNESS,
     MEMBERSHIP_SETTINGS,
 };
 use crate::model::member_log::log::Log;
@@ -99,12 +99,11 @@ fn check(env: &Env, own: &Log, key: &[u8], value: Option<&[u8]>) -> Result<(), C
         return Err(CommandError::EntryTooLarge { size, limit });
     }
     // Tombstones do not count, since they are collected when live entries need the space. The
-    // entries added after 0.2.0 are in the protocol's reserve, so that what fit then still fits.
+    // other exempt entries use the protocol's reserve, so that attributes never displace them.
     let exempt = own
         .dead_size()
         .saturating_add(own.size_of(CAPABILITIES))
         .saturating_add(own.size_of(CHANNEL_MARKER))
-        .saturating_add(own.size_of(AWAITED_MEMBER))
         .saturating_add(own.size_of(MAP_WITNESS))
         .saturating_add(own.size_of(COORDINATE))
         .saturating_add(own.size_of(MEMBERSHIP_SETTINGS));

@@ -1,9 +1,5 @@
 //! The state of the local component.
 
-#[cfg(feature = "store")]
-use alloc::string::String;
-#[cfg(feature = "store")]
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use super::agreement::Watches;
@@ -16,8 +12,6 @@ use crate::api::event::JoinCause;
 use crate::base::identity::Generation;
 use crate::base::key_value::Key;
 use crate::base::time::{Instant, UnixTime};
-#[cfg(feature = "store")]
-use crate::base::{hlc::Stamp, identity::NodeId};
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::Declared;
 use crate::protocol::clock_skew::ClockSkew;
@@ -28,8 +22,6 @@ pub(crate) struct Local {
     pub(super) standing: Standing,
     pub(super) joining: Joining,
     pub(super) readiness: Tracker,
-    #[cfg(feature = "store")]
-    pub(super) awaited: Awaited,
     /// When this node came up, by the clocks of the members that it knew.
     pub(super) up_since: UnixTime,
     /// The leave that was requested, if any.
@@ -45,25 +37,12 @@ pub(crate) struct Local {
     pub(crate) watches: Watches,
 }
 
-/// The members that this node awaits. See [`awaited`](super::awaited).
-#[cfg(feature = "store")]
-#[derive(Debug, Default)]
-pub(super) struct Awaited {
-    pub(super) members: Vec<(NodeId, String)>,
-    /// When they would have been removed, had they been down since they were first awaited.
-    pub(super) deadline: Option<Instant>,
-    /// The members and the last stamp of a store that does not say which members are outdated.
-    pub(super) unclassified: Option<(Vec<NodeId>, Stamp)>,
-}
-
 impl Local {
     pub(crate) fn new() -> Self {
         Self {
             standing: Standing::Joining,
             joining: Joining::default(),
             readiness: Tracker::default(),
-            #[cfg(feature = "store")]
-            awaited: Awaited::default(),
             up_since: UnixTime::from_millis(0),
             departure: None,
             arrivals: Arrivals::default(),

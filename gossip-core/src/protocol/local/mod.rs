@@ -13,7 +13,6 @@
 //! | [`leave_rule`] | decides what the hand-over of a leave waits for |
 //! | [`arrivals`] | remembers the joining processes that the table does not show yet |
 //! | [`readiness`] | decides whether the node is ready to serve |
-//! | `awaited` | remembers outdated members across a restart |
 //! | [`name_conflict`] | decides which of two live nodes keeps a name |
 //! | [`attributes`] | writes the application's attributes |
 //! | [`broadcast`] | writes broadcasts and delivers those of others |
@@ -29,8 +28,6 @@
 pub(crate) mod agreement;
 mod arrivals;
 pub(crate) mod attributes;
-#[cfg(feature = "store")]
-pub(crate) mod awaited;
 pub(crate) mod broadcast;
 pub(crate) mod departure;
 pub(crate) mod leave_rule;

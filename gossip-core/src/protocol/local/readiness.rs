@@ -12,7 +12,7 @@ use crate::context::{Env, Members};
 
 /// Intervals without new information after which a joining node declares itself up anyway, since it
 /// may be the first (rule N3).
-pub(super) const JOIN_IDLE_INTERVALS: u32 = 3;
+pub(crate) const JOIN_IDLE_INTERVALS: u32 = 3;
 
 /// Whether a node has joined its cluster and has the shared map, or why not. See
 /// [`Node::readiness`](crate::Node::readiness).
@@ -36,8 +36,7 @@ pub enum Readiness {
     /// The node has joined and is waiting for the shared map. See
     /// `Node::missing_map_holders` if that does not end.
     Syncing,
-    /// The node has joined or started a cluster, has the shared map, and accepts every kind of
-    /// write.
+    /// The node has joined or started a cluster, and has the shared map.
     Ready,
     /// The node is announcing its departure.
     Leaving,
@@ -198,11 +197,15 @@ impl Local {
         self.readiness.was_ready |= self.readiness(env, members, map).is_ready();
     }
 
-    /// Whether this node has learned which members its cluster has. Every ready node has, so that
-    /// it accepts every kind of write.
+    /// Whether this node has learned which members its cluster has. Every ready node has.
     pub(crate) fn has_learned(&self, env: &Env) -> bool {
         self.standing == Standing::Up
             && (self.readiness.was_ready || self.readiness.knows_cluster(env))
+    }
+
+    /// Whether an exchange has shown that this node knows all members that a peer knows.
+    pub(crate) const fn has_peer_table(&self) -> bool {
+        self.readiness.has_peer_table
     }
 
     /// Records that this node knows all members that a peer knows.

@@ -1,7 +1,7 @@
 //! Detection of members whose cluster-wide settings differ from this node's.
 //!
 //! There are two digests. A log without the first has the default settings. The second covers
-//! `max_members` and `admit`; version 0.2.0 does not publish it, so a log without it says nothing.
+//! `max_members` and `admit`; a log without it says nothing about them.
 //! A node publishes the second digest if its values are not the defaults, or once it sees a member
 //! with other values. Both sides of a mismatch then report it, and a cluster with the defaults pays
 //! nothing.

@@ -5,20 +5,18 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::limits::max_map;
+use super::limits::{check_write_size, max_map};
 use super::machine::SharedMap;
 use super::reclaim::upkeep::keep_own_log_open;
 use crate::api::batch::{AtomicBatch, BatchOperation, MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS};
 use crate::api::command::{Command, CommandError, MAX_WATCHED};
 use crate::api::event::Event;
 use crate::api::forecast::CapacityForecast;
-use crate::base::capability::Capability;
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy, Value};
 use crate::base::time::millis;
 use crate::context::{Effects, Env, Members, count};
 use crate::model::replica::{DroppedValue, MapChange, Overwrite, OwnLog, Put};
-use crate::protocol::capabilities::{check_map_write, is_large_write, require_all};
 use crate::protocol::clock_skew::ClockSkew;
 
 /// An overwrite whose value is no longer than those that it replaces may exceed `max_map` by
@@ -167,27 +165,21 @@ impl SharedMap {
         effects: &mut Effects,
         batch: &AtomicBatch,
     ) -> Result<(), CommandError> {
-        let (mut writes, mut has_large_write) = (Vec::new(), false);
+        let mut writes = Vec::new();
         for operation in distinct_operations(batch)? {
             let (key, value) = (operation.key(), operation.value());
             // A value that another node wrote can be deleted whatever the local limits are.
             if value.is_some() || self.policy_of(key).is_none() {
-                check_map_write(env, members, key, value)?;
+                check_write_size(env, key, value)?;
             }
-            has_large_write |= is_large_write(key, value);
             writes.push(self.write_of(operation));
         }
-        match writes.len() {
-            0 => return Ok(()),
-            1 => {}
-            _ => require_all(members, Capability::Batches)?,
+        if writes.is_empty() {
+            return Ok(());
         }
         let stamp = self.admit(env, members, clocks, effects, &writes)?;
         let writes: Vec<_> = writes.iter().map(|write| (write.key, write.put)).collect();
         self.map.put_all(stamp, &writes);
-        if has_large_write {
-            effects.capabilities.mark_in_use(Capability::LargeWrites);
-        }
         self.on_written(env, effects);
         Ok(())
     }
@@ -422,9 +414,6 @@ impl SharedMap {
 
     /// Emits events for the replica's queued changes.
     pub(super) fn emit_changes(&mut self, effects: &mut Effects) {
-        if self.map.atomic_batches() > 0 {
-            effects.capabilities.mark_in_use(Capability::Batches);
-        }
         while let Some(change) = self.map.poll_change() {
             let event = match change {
                 MapChange::Value(changed) => Event::MapChanged {

@@ -2,8 +2,10 @@
 
 use core::time::Duration;
 
+use crate::api::command::CommandError;
 use crate::base::hlc::Stamp;
 use crate::base::identity::NodeId;
+use crate::base::key_value::{Key, Value};
 use crate::base::memory_budget::MemoryBudget;
 use crate::context::{Effects, Env, Members};
 use crate::model::replica::{ApplyLimits, Map};
@@ -11,6 +13,28 @@ use crate::model::replica::{ApplyLimits, Map};
 /// The configured `max_map`, in bytes.
 pub(super) fn max_map(env: &Env) -> usize {
     usize::try_from(env.config.max_map).unwrap_or(usize::MAX)
+}
+
+/// Checks a local write against `max_key` and `max_value`.
+///
+/// # Errors
+/// [`CommandError::KeyTooLong`] or [`CommandError::ValueTooLarge`].
+pub(crate) fn check_write_size(
+    env: &Env,
+    key: &Key,
+    value: Option<&Value>,
+) -> Result<(), CommandError> {
+    let size = key.as_str().len();
+    let limit = usize::try_from(env.config.max_key).unwrap_or(usize::MAX);
+    if size > limit {
+        return Err(CommandError::KeyTooLong { size, limit });
+    }
+    let size = value.map_or(0, Value::len);
+    let limit = usize::try_from(env.config.max_value).unwrap_or(usize::MAX);
+    if size > limit {
+        return Err(CommandError::ValueTooLarge { size, limit });
+    }
+    Ok(())
 }
 
 /// The limits for a chunk of this length.

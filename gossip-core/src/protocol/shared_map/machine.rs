@@ -29,7 +29,6 @@ use crate::api::config::Config;
 #[cfg(feature = "store")]
 use crate::api::store::{RestoreError, StoreBatch};
 use crate::api::transfer::Transfer;
-use crate::base::capability::Capability;
 use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
@@ -214,9 +213,6 @@ impl SharedMap {
         }
         self.receiving.overflow.on_round(env.now);
         self.waits.on_round(members);
-        if self.map.has_extended_writes() {
-            effects.capabilities.mark_in_use(Capability::LargeWrites);
-        }
         self.offers.on_round(env, self.receiving.is_busy());
         self.spread_soon(env, effects);
         self.sending.sessions.follow_deaths(&self.map);

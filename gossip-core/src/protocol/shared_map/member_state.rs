@@ -1,17 +1,14 @@
 //! Writes this node's member state, keeps it published, and ends that of departed members.
 
 use super::commands::distinct_operations;
-use super::limits::{max_map, used_bytes};
+use super::limits::{check_write_size, max_map, used_bytes};
 use super::machine::SharedMap;
 use super::reclaim::orphans::committed_bytes;
 use crate::api::batch::{AtomicBatch, BatchOperation};
 use crate::api::command::CommandError;
-use crate::base::capability::Capability;
 use crate::base::identity::NodeId;
 use crate::base::logging::log_limited;
 use crate::context::{Effects, Env, Members};
-use crate::model::replica::{OwnState, Section};
-use crate::protocol::capabilities::{all_have, check_map_limits, require_all};
 use crate::protocol::clock_skew::ClockSkew;
 
 impl SharedMap {
@@ -24,17 +21,14 @@ impl SharedMap {
         effects: &mut Effects,
         batch: &AtomicBatch,
     ) -> Result<(), CommandError> {
-        self.own_state.expire(env.now, &mut self.map);
+        self.own_state.expire(env.now);
         let mut operations = distinct_operations(batch)?;
         operations.retain(|operation| !self.own_state.is_redundant(operation));
         if operations.is_empty() {
             return Ok(());
         }
         for put in operations.iter().filter(|it| it.value().is_some()) {
-            if members.is_learned {
-                require_all(members, Capability::MemberState)?;
-            }
-            check_map_limits(env, put.key(), put.value())?;
+            check_write_size(env, put.key(), put.value())?;
             if let BatchOperation::Put {
                 lifetime: Some(ttl),
                 ..
@@ -48,10 +42,6 @@ impl SharedMap {
             return Err(CommandError::ClockAhead { ahead });
         }
         let stamp = self.begin_write(env, effects);
-        if self.own_state.section().is_none() && !all_have(members, Capability::MemberState) {
-            (self.own_state).hold(env.now, &mut self.map, stamp, &operations);
-            return Ok(());
-        }
         (self.own_state).update(env.now, &mut self.map, stamp, env.generation, &operations);
         self.on_written(env, effects);
         Ok(())
@@ -71,10 +61,9 @@ impl SharedMap {
             return Err(CommandError::MemberStateFull { size, limit });
         }
         let growth = size.saturating_sub(self.own_state.bytes_after(&[]));
-        let added = self.pending_state().map_or(growth, |_| size);
         let (size, limit) = (
-            self.occupied_bytes(env, members, added)
-                .saturating_add(added),
+            self.occupied_bytes(env, members, growth)
+                .saturating_add(growth),
             max_map(env),
         );
         if growth > 0 && size > limit {
@@ -97,43 +86,21 @@ impl SharedMap {
         self.own_state.bytes_at(env.now)
     }
 
-    /// This node's state while it is not published yet, with the section that stands for it.
-    pub(crate) fn pending_state(&self) -> Option<(Section, &OwnState)> {
-        Some((self.own_state.pending_section(&self.map)?, &self.own_state))
-    }
-
-    /// Publishes this node's state once all members support it (rule O7), and again if it has lost
-    /// its section (rule O5).
-    pub(crate) fn keep_state_published(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        effects: &mut Effects,
-    ) {
-        let is_pending = self.pending_state().is_some();
-        if self.own_state.check_section(&self.map, env.generation) {
-            log_limited!(
-                info,
-                effects.logger,
-                env.now,
-                "repair",
-                "published the member state again"
-            );
-            self.publish_state(env, effects);
-        } else if is_pending && all_have(members, Capability::MemberState) {
-            self.publish_state(env, effects);
+    /// Publishes this node's state again if it has lost its section (rule O5).
+    pub(crate) fn keep_state_published(&mut self, env: &Env, effects: &mut Effects) {
+        if !self.own_state.check_section(&self.map, env.generation) {
+            return;
         }
-        // State that waits for an upgrade must not block the confirmation of map writes.
-        if is_pending && !members.is_learned {
-            self.waits.suspend();
-        } else {
-            self.waits.resume(&self.map);
-        }
-    }
-
-    fn publish_state(&mut self, env: &Env, effects: &mut Effects) {
+        log_limited!(
+            info,
+            effects.logger,
+            env.now,
+            "repair",
+            "published the member state again"
+        );
         let stamp = self.begin_write(env, effects);
-        (self.own_state).publish(env.now, &mut self.map, stamp, env.generation);
+        self.own_state
+            .publish(env.now, &mut self.map, stamp, env.generation);
         self.on_written(env, effects);
     }
 
@@ -150,10 +117,7 @@ impl SharedMap {
         clocks: &ClockSkew,
         effects: &mut Effects,
     ) {
-        self.own_state.expire(env.now, &mut self.map);
-        if self.map.state_bytes() > 0 || self.pending_state().is_some() {
-            effects.capabilities.mark_in_use(Capability::MemberState);
-        }
+        self.own_state.expire(env.now);
         let own = self.own_state.section();
         let ending = self.orphans.on_round(env, members, effects, &self.map, own);
         // A write would prolong the hand-over, and a tombstone from the future is not collected.

@@ -63,6 +63,7 @@ pub(crate) use confirm::hand_over::Share;
 pub use confirm::replication_waits::ReplicationWait;
 pub(crate) use dispatch::Incoming;
 pub(crate) use forks::answers_checks;
+pub(crate) use limits::check_write_size;
 pub(crate) use machine::SharedMap;
 #[cfg(feature = "compression")]
 pub(crate) use push::compressing::allows_compression;

@@ -196,7 +196,7 @@ impl Line {
             Event::MapLagged => line("map_lagged", "lagged", Tone::Doubt)
                 .with_details("map events were dropped because the agent fell behind its node"),
             Event::MemberOutdated { capability, .. } => line("member_outdated", "outdated", Tone::Bad)
-                .with_details(format!("does not support {capability}, which the cluster uses: upgrade it")),
+                .with_details(format!("does not support {capability}: {}", capability.remedy())),
             Event::MapSyncStalled { .. } => line("map_sync_stalled", "sync stalled", Tone::Bad).with_details(
                 "is unavailable and may hold keys that this node lacks: bring it back, or run gossip mark-synced",
             ),

@@ -197,11 +197,9 @@ pub(crate) fn mismatched_members(node: &Node) -> Vec<(NodeId, Name)> {
     others.map(|one| (one.id(), one.name())).collect()
 }
 
-/// Whether a member that has not left runs a release that is too old. Only such a release has the
-/// map without batches.
+/// Whether a member that has not left runs a release that is too old.
 fn has_outdated_member(node: &Node) -> bool {
-    node.members_without(Capability::Batches)
-        .any(|one| one.status() != Status::Left)
+    node.members_without(Capability::Protocol).next().is_some()
 }
 
 /// The evidence for the conditions that the node does not track itself.

@@ -154,7 +154,6 @@ fn the_model_rejects_other_ways_to_count() {
     };
     assert!(rejects(Violation::FalseMajority, wins_ties));
     assert!(rejects(Violation::WrongIsolation, wins_ties));
-    // Release 0.5.0 compares the lost and the unmet separately.
     let separately: Rule = |it, _| Census::new(it.present, it.lost.max(it.unmet)).side();
     assert!(rejects(Violation::FalseMajority, separately));
     let unmet_are_lost: Rule = |it, _| Census::new(it.present, it.lost + it.unmet).side();

@@ -14,7 +14,7 @@ use crate::model::membership::ring::Liveness;
 /// The audiences of this build's optional features, each with the capability that shows it.
 const OPTIONAL: &[(Audience, Capability)] = &[
     #[cfg(feature = "map")]
-    (Audience::Map, Capability::Batches),
+    (Audience::Map, Capability::Map),
     #[cfg(feature = "broadcast-channel")]
     (Audience::Channel, Capability::BroadcastChannel),
 ];
@@ -34,11 +34,11 @@ impl Position {
         if OPTIONAL.is_empty() {
             return None;
         }
-        // A member that has advertised nothing may have any feature.
+        // A member whose capabilities have not arrived may have any feature.
         let mut belongs = [true; OPTIONAL.len()];
         if let Some(set) = record.log().get(CAPABILITIES) {
             for (belongs, (_, capability)) in belongs.iter_mut().zip(OPTIONAL) {
-                *belongs = !capability.is_omitted_from(set);
+                *belongs = capability.is_in(set);
             }
         }
         Some(Self {

@@ -1,7 +1,7 @@
 //! The encoding of a fold.
 //!
 //! Its value is its total, and the rest is packed into its context, as dots of generations that no
-//! clock reaches. Releases up to 0.4.0 therefore store it, replicate it and read it as a subtotal.
+//! clock reaches. A fold is therefore stored and replicated like any other write.
 
 use alloc::vec::Vec;
 use core::cmp::Ordering;
@@ -239,7 +239,7 @@ mod tests {
             let fold = Fold { total: 0, context: &context };
             prop_assert_eq!((fold.head(), &fold.receipts()), (head, &receipts));
             prop_assert!(receipts.iter().all(|it| fold.lists(it.writer) && !fold.lists(it.writer | 8)));
-            // Older releases would copy a short context into the write that replaces the fold.
+            // A short context would be copied into the write that replaces the fold.
             let dots: Vec<_> = CausalContext(&context).into_iter().collect();
             prop_assert!(dots.len() > MAX_CONTEXT_DOTS);
             prop_assert!(dots.iter().all(|(it, _)| it.generation.stamp().to_bits() >> 56 == 0xff));

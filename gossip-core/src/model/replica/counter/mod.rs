@@ -1,4 +1,4 @@
-//! Counters, and the folding of the subtotals of departed writers (rules M26 to M26f).
+//! Counters, and the folding of the subtotals of departed writers (rules M26 to M26e).
 //!
 //! A **fold** is one write that stands for many subtotals. It has a **receipt** for each recent
 //! one, so that two folds of the same subtotal count it once, and a later subtotal of the same

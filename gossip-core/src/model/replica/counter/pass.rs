@@ -51,8 +51,7 @@ pub(crate) const fn is_large_group(group: usize, live: usize) -> bool {
 /// What a pass may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FoldPermit {
-    /// Some member cannot combine folds, or this replica may lack newer ones. Existing folds are
-    /// only repaired, so that older releases read them correctly.
+    /// This replica may lack newer folds, so existing ones are only repaired.
     Repair,
     /// Subtotals are folded too.
     All,

@@ -20,8 +20,8 @@ pub(crate) enum VectorScope {
     Whole,
 }
 
-/// The first item of each part of an abridged vector. Earlier releases read it as the absence of a
-/// log that never exists.
+/// The first item of each part of an abridged vector. It is encoded as the absence of a log that
+/// never exists.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AbridgedMark {
     is_reconciled: bool,
@@ -116,7 +116,7 @@ impl Map {
         let mut last = None;
         for (origin, frontier) in activity.after(after) {
             if last.is_some() && writer.remaining() < 2 * MAX_FRONTIER_ITEM_BYTES {
-                // The empty range keeps earlier releases from responding to every part.
+                // Every part but the last ends with an empty range, which needs no response.
                 fits &= writer.put(&VectorItem::Complete(None, Some(mark_origin(0))));
                 return fits.then(|| (writer.len(), last));
             }

@@ -1,8 +1,6 @@
 //! The owner's copy of its state, which outlives the sections in which it is published.
 
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::String;
-use core::ops::Bound;
 
 use crate::api::batch::BatchOperation;
 use crate::base::hlc::Stamp;
@@ -12,7 +10,6 @@ use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime, millis};
 use crate::model::replica::local::put::Put;
 use crate::model::replica::map::Map;
-use crate::model::replica::read::Reading;
 use crate::model::replica::section::Section;
 
 /// What an entry counts besides its key and value: the section's prefix and the write's header.
@@ -25,24 +22,12 @@ fn entry_bytes(key: &Key, value: &Value) -> usize {
 #[derive(Clone, Debug)]
 struct Entry {
     value: Value,
-    stamp: Stamp,
     /// The end of the TTL on both clocks. The wall clock may be set back, and the monotonic one
     /// stops during a suspend.
     expiry: Option<(Instant, UnixTime)>,
 }
 
 impl Entry {
-    fn reading(&self, writer: Origin) -> Reading<'_> {
-        Reading {
-            value: self.value.as_bytes(),
-            writer,
-            stamp: self.stamp,
-            policy: Policy::LastWriteWins,
-            total: None,
-            expires_at: self.expiry.map(|(_, at)| at),
-        }
-    }
-
     fn remaining_ttl(&self, now: Instant, wall: UnixTime) -> Option<u64> {
         let (deadline, expires_at) = self.expiry?;
         let by_wall = expires_at.as_millis().saturating_sub(wall.as_millis());
@@ -58,8 +43,6 @@ pub struct OwnState {
     bytes: usize,
     /// The current section, and the log that holds it.
     published: Option<(Section, Origin)>,
-    /// Whether it has been written but never published.
-    is_pending: bool,
     /// The revision of the map's sections in which the current anchor was last found, and the
     /// generation that it names.
     verified: Option<(u32, Generation)>,
@@ -112,9 +95,8 @@ impl OwnState {
     }
 
     /// Forgets the entries whose TTL has ended. Replicas expire their copies by themselves.
-    pub(crate) fn expire(&mut self, now: Instant, map: &mut Map) {
+    pub(crate) fn expire(&mut self, now: Instant) {
         while let Some((_, key)) = self.deadlines.first().filter(|(at, _)| *at <= now).cloned() {
-            self.mark_pending(map, key.as_str());
             self.remove(&key);
         }
     }
@@ -162,7 +144,7 @@ impl OwnState {
             map.end_section(stamp, old);
         }
         let section = map.open_section(stamp, generation);
-        (self.published, self.is_pending) = (Some((section, map.own())), false);
+        self.published = Some((section, map.own()));
         for (key, entry) in &self.entries {
             let lifetime = entry.remaining_ttl(now, map.wall);
             if lifetime != Some(0) {
@@ -212,63 +194,7 @@ impl OwnState {
             self.deadlines
                 .extend(expiry.map(|(deadline, _)| (deadline, key.clone())));
             let value = value.clone();
-            self.entries.insert(
-                key.clone(),
-                Entry {
-                    value,
-                    stamp,
-                    expiry,
-                },
-            );
+            self.entries.insert(key.clone(), Entry { value, expiry });
         }
-    }
-}
-
-/// Pending state: accepted, but not published yet (rule O7).
-impl OwnState {
-    /// The section under which local watches follow the pending state, if there is any. The map
-    /// holds none of its keys.
-    pub(crate) fn pending_section(&self, map: &Map) -> Option<Section> {
-        let owner = map.own().id;
-        self.is_pending.then_some(Section { owner, nonce: 0 })
-    }
-
-    /// Applies operations without writing them to the map.
-    pub(crate) fn hold(
-        &mut self,
-        now: Instant,
-        map: &mut Map,
-        stamp: Stamp,
-        operations: &[&BatchOperation],
-    ) {
-        debug_assert!(self.published.is_none());
-        self.is_pending = true;
-        // The anchor's key makes the watches look for a new section.
-        self.mark_pending(map, "");
-        for operation in operations {
-            self.apply(now, stamp, operation);
-            self.mark_pending(map, operation.key().as_str());
-        }
-    }
-
-    fn mark_pending(&self, map: &mut Map, key: &str) {
-        if let Some(section) = self.pending_section(map) {
-            map.section_watches.mark(&section.key(key));
-        }
-    }
-
-    /// The unexpired values whose keys start with `prefix`, in order.
-    pub(crate) fn entries<'a>(
-        &'a self,
-        map: &Map,
-        prefix: &str,
-    ) -> impl Iterator<Item = (&'a str, Reading<'a>)> + use<'a> {
-        let (writer, wall, prefix) = (map.own(), map.wall, String::from(prefix));
-        let start = Key::new(&prefix).map_or(Bound::Unbounded, Bound::Included);
-        let entries = self.entries.range((start, Bound::Unbounded));
-        entries
-            .take_while(move |(key, _)| key.as_str().starts_with(&prefix))
-            .map(move |(key, entry)| (key.as_str(), entry.reading(writer)))
-            .filter(move |(_, reading)| reading.expires_at.is_none_or(|at| at > wall))
     }
 }

@@ -17,7 +17,7 @@ use super::section_index::SectionIndex;
 use super::write_bytes::WriteBytes;
 use crate::base::growth::reserve_more;
 use crate::base::hlc::Stamp;
-use crate::base::key_value::{MAX_KEY, MAX_VALUE, Policy};
+use crate::base::key_value::Policy;
 use crate::model::replica::write::{Replaces, Write, key_of};
 
 /// A write's index in the slab, which is stable while the write is held.
@@ -63,12 +63,6 @@ impl Held {
         key_of(&self.bytes)
     }
 
-    /// 1 if the write is [extended](Write::is_extended), or else 0. Short ones are not decoded.
-    fn extended(&self) -> usize {
-        let may_be_extended = self.bytes.len() > MAX_VALUE || self.key().len() > MAX_KEY;
-        usize::from(may_be_extended && self.write().is_extended())
-    }
-
     fn size(&self) -> Totals {
         let bytes = self.bytes.len();
         let write = self.write();
@@ -94,8 +88,6 @@ pub(crate) struct Slab {
     /// One bit per slot: whether its write has no value. It lets a scan pass a tombstone without
     /// reading its bytes.
     dead: Vec<u64>,
-    /// The number of [extended](Write::is_extended) writes, visible or hidden.
-    extended: usize,
     sections: SectionIndex,
 }
 
@@ -108,17 +100,12 @@ impl Slab {
             hidden: Marks::default(),
             doomed: Marks::default(),
             dead: Vec::new(),
-            extended: 0,
             sections: SectionIndex::default(),
         }
     }
 
     pub(crate) const fn sections(&self) -> &SectionIndex {
         &self.sections
-    }
-
-    pub(crate) const fn has_extended(&self) -> bool {
-        self.extended > 0
     }
 
     const fn visible(&self) -> Totals {
@@ -200,7 +187,6 @@ impl Slab {
             next: NO_SLOT,
         };
         let size = held.size();
-        let extended = held.extended();
         let slot = self.free;
         let slot = if let Some(entry) = self.held.get_mut(usize::try_from(slot).ok()?) {
             debug_assert!(entry.bytes.is_empty(), "a free slot holds nothing");
@@ -215,7 +201,6 @@ impl Slab {
             slot
         };
         self.totals = self.totals.plus(size);
-        self.extended = self.extended.saturating_add(extended);
         self.index(slot, size);
         Some(slot)
     }
@@ -252,10 +237,9 @@ impl Slab {
             return;
         };
         debug_assert_eq!(held.key(), key_of(&bytes), "a write keeps its key");
-        let (before, was_extended) = (held.size(), held.extended());
+        let before = held.size();
         let old = core::mem::replace(&mut held.bytes, bytes.into());
-        let (after, is_extended) = (held.size(), held.extended());
-        self.extended = (self.extended.saturating_sub(was_extended)).saturating_add(is_extended);
+        let after = held.size();
         self.totals = self.totals.minus(before).plus(after);
         self.sections.remove(slot, &old);
         self.index(slot, after);
@@ -281,7 +265,6 @@ impl Slab {
         self.free = slot;
         let size = held.size();
         self.totals = self.totals.minus(size);
-        self.extended = self.extended.saturating_sub(held.extended());
         self.sections.remove(slot, &held.bytes);
         self.hidden.remove(slot, size);
         self.doomed.remove(slot, size);
@@ -369,8 +352,6 @@ impl Slab {
     #[cfg(test)]
     pub(crate) fn check(&self) {
         let sizes = self.slots().map(|(_, held)| held.size());
-        let extended = self.all_slots().map(|(_, held)| held.extended());
-        assert_eq!(extended.sum::<usize>(), self.extended);
         assert_eq!(sizes.fold(Totals::default(), Totals::plus), self.visible());
     }
 }

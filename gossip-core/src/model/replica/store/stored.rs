@@ -34,8 +34,7 @@ struct StoredLog {
 /// The maximum number of bases in a log's record, which is rewritten with every batch.
 const MAX_STORED_BASES: usize = 1024;
 
-/// What follows the record of one of this node's logs while peers may lack some of it. Releases up to
-/// 0.4.0 ignore it.
+/// What follows the record of one of this node's logs while peers may lack some of it.
 ///
 /// Two entries follow for each base: its weak key hash with the strong one, and the same weak hash
 /// with its subtotal. Releases up to 0.11.0 write only the second. When they read both, the second

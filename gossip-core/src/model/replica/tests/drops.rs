@@ -46,7 +46,7 @@ fn a_dropped_value_is_listed_although_other_changes_overflow_the_queue() {
     assert_eq!(reported(&mut returning), (1, 0));
 }
 
-/// The store has no tail (rule M23a), like those of releases up to 0.4.0.
+/// The store has no tail (rule M23a), like a store of an early release.
 #[test]
 fn every_value_that_an_interrupted_log_rewrite_loses_is_reported() {
     let mut writer = map(1);

@@ -236,7 +236,7 @@ fn a_large_value_that_is_erased_during_its_transfer_is_never_torn() {
             }
         });
         assert!(get(&b, "doc").is_none(), "erasure reaches snapshots too");
-        assert!(!a.has_extended_writes() && !b.has_extended_writes());
+        assert!(a.bytes() < 1024 && b.bytes() < 1024);
         assert_eq!(a.summary(), b.summary());
     }
 }

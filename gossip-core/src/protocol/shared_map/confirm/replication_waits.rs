@@ -29,8 +29,6 @@ pub struct ReplicationWait(u64);
 pub(crate) struct ReplicationWaits {
     waits: BTreeMap<u64, Wait>,
     next_id: u64,
-    /// Whether accepted member state has yet to be written to the map.
-    is_suspended: bool,
     confirmed: BTreeMap<NodeId, Confirmed>,
 }
 
@@ -108,20 +106,6 @@ impl ReplicationWaits {
         }
     }
 
-    /// Keeps all waits from being met, until [`resume`](Self::resume).
-    pub(crate) const fn suspend(&mut self) {
-        self.is_suspended = true;
-    }
-
-    /// Extends suspended waits to what has been written since.
-    pub(crate) fn resume(&mut self, map: &Map) {
-        if core::mem::take(&mut self.is_suspended) {
-            for wait in self.waits.values_mut() {
-                wait.upto = map.frontier(wait.log);
-            }
-        }
-    }
-
     /// Records that a staying peer holds a log up to a version.
     pub(crate) fn record(&mut self, map: &Map, peer: Origin, origin: Origin, upto: u64) {
         if self.is_empty() || origin.id != map.own().id {
@@ -177,7 +161,7 @@ impl ReplicationWaits {
         map: &Map,
         wait: &ReplicationWait,
     ) -> usize {
-        let wait = self.waits.get(&wait.0).filter(|_| !self.is_suspended);
+        let wait = self.waits.get(&wait.0);
         wait.map_or(0, |wait| self.count(env, members, map, wait))
     }
 

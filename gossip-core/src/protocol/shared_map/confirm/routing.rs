@@ -26,7 +26,7 @@ pub(crate) fn is_vector_request(pull: &Pull) -> bool {
 }
 
 /// The item by which a leaving node says that its request confirms nothing, because its status may
-/// not have arrived. Earlier releases read it as the absence of a log that never exists.
+/// not have arrived. It is encoded as the absence of a log that never exists.
 pub(crate) const fn leaving_mark(id: NodeId) -> VectorItem {
     VectorItem::Frontier(
         Origin {

@@ -14,15 +14,14 @@ use crate::model::membership::{Audience, MemberState, Record, Table};
 /// The start time assumed for a member that is not up, which makes it younger than any other.
 const NOT_UP: UnixTime = UnixTime::from_millis(u64::MAX);
 
-/// Whether a member is known to have a map. A 0.2.0 member does not advertise that.
+/// Whether a member is known to have a map. An incomplete log may not show that.
 pub(crate) fn has_map(record: &Record) -> bool {
-    record.has_capability(Capability::LargeWrites)
+    record.has_capability(Capability::Map)
 }
 
 /// Whether a member is live or down, and has not declared that it has no map.
 pub(crate) fn may_hold_map(record: &Record) -> bool {
-    matches!(record.state(), MemberState::Live | MemberState::Down)
-        && (has_map(record) || record.lacks(Capability::LargeWrites))
+    matches!(record.state(), MemberState::Live | MemberState::Down) && record.has_map()
 }
 
 /// The sort key that puts the oldest member first.

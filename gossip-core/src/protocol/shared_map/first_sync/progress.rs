@@ -509,7 +509,7 @@ mod tests {
     use crate::model::member_log::attribute::Declared;
     use crate::protocol::testing::{Context, context, generation, log_of};
 
-    /// A node that has just joined. Its members advertise no capabilities, as in release 0.2.0, and
+    /// A node that has just joined. The capabilities of its members are unknown, and
     /// those with smaller numbers count as older.
     struct Syncing {
         context: Context,

@@ -28,7 +28,7 @@ pub(crate) struct Facts {
 pub(crate) enum Reason {
     /// It is older, so it has a basis or will get one first.
     Older,
-    /// It is older, but runs release 0.2.0, which does not advertise whether it has a map.
+    /// It is older, but too little of its log has arrived to show whether it has a map.
     OlderWithUnknownMap,
     /// It is in the sample of peers that may hold writes that have not spread yet.
     Sampled,
@@ -71,7 +71,7 @@ pub(crate) fn decide(facts: Facts, dependencies: &[Dependency]) -> Option<Wait> 
     if !facts.has_basis {
         let has_older = live().any(|it| {
             it.reason == Reason::Older
-                || it.reason == Reason::OlderWithUnknownMap && !facts.has_timed_out
+                || (it.reason == Reason::OlderWithUnknownMap && !facts.has_timed_out)
         });
         let holders = || {
             dependencies

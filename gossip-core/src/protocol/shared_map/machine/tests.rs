@@ -129,9 +129,7 @@ impl Side {
             origin: self.context.env.sender(),
             address: self.context.env.address,
             awaits_vector: false,
-            is_outdated: false,
-            accepts_steps: true,
-            can_wait: false,
+            is_known: false,
             has_served_neighbour: false,
             is_local: true,
             flow_delta: None,
@@ -356,6 +354,11 @@ fn failed_repair_falls_back_to_a_delta() {
 #[test]
 fn a_slightly_stale_peer_gets_batches_instead_of_a_delta() {
     let (mut a, mut b) = pair(|_| ());
+    a.put("earlier", "0");
+    a.flush();
+    deliver(&mut a, &mut b);
+    a.wait(600);
+    b.wait(600);
     a.put("first", "1");
     a.flush();
     assert!(!a.messages().is_empty(), "and they are lost");

@@ -303,7 +303,7 @@ mod tests {
     fn a_cached_result_is_not_reused_after_any_of_its_writers_withdraws_consent() {
         let mut context = context(|_| ());
         let writers = [2, 3].map(|number| context.learn(number));
-        let advertise = |members: &mut Members, id, set: [u8; 2]| {
+        let advertise = |members: &mut Members, id, set: [u8; 3]| {
             (members.table).change_log(id, |log| log.write(0, CAPABILITIES, Some(&set)));
         };
         let mut writes = Vec::new();
@@ -323,10 +323,10 @@ mod tests {
         };
 
         for id in writers {
-            advertise(&mut context.members, id, with_compression([0; 2]));
+            advertise(&mut context.members, id, with_compression([0; 3]));
         }
         assert_eq!(pack(&context.members), Some(2));
-        advertise(&mut context.members, writers[1], [0; 2]);
+        advertise(&mut context.members, writers[1], [0; 3]);
         assert_eq!(pack(&context.members), Some(1));
     }
 }

@@ -2,11 +2,10 @@
 
 use super::offers::is_local;
 use super::pauses::LONG_PAUSE_INTERVALS;
-use crate::base::capability::accepts_steps;
+use crate::base::capability::Capability;
 use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing};
-use crate::model::member_log::attribute::CAPABILITIES;
 use crate::model::replica::{EARLY_BATCH_ROUNDS, Run, Wanted};
 use crate::protocol::shared_map::machine::{SharedMap, is_fresh};
 use crate::protocol::shared_map::transfer::sending::Peer;
@@ -45,14 +44,10 @@ impl SharedMap {
             || self.receiving.awaits_first_turn(env.now, &self.map)
             || self.receiving.is_catching_up(env, &self.map, writer);
         if !self.pauses.has_requested(env.now, by, writer) && (is_long || expects_delta) {
-            // A lag behind several writers points to this node's own link. Releases without steps
-            // know no general pause.
-            let capabilities = members
-                .table
-                .get(by)
-                .and_then(|it| it.log().get(CAPABILITIES));
+            // A lag behind several writers points to this node's own link.
+            let sender = members.table.get(by);
             let is_general = is_long
-                && capabilities.is_some_and(accepts_steps)
+                && sender.is_some_and(|it| it.has_capability(Capability::Map))
                 && self.lag.beyond_repair(env).any(|it| it.id != writer.id);
             let log = if is_general { self.map.own() } else { writer };
             let intervals = if is_long { LONG_PAUSE_INTERVALS } else { 0 };

@@ -1,10 +1,11 @@
 //! Decides when this node folds counters, and what the member table says about their writers (rules
-//! M26d to M26f).
+//! M26d and M26e).
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use crate::base::capability::Capability;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime, millis};
 use crate::context::{Effects, Env, Members};
@@ -95,7 +96,10 @@ impl Folding {
         if core::mem::replace(&mut self.slot, slot) == slot || self.pass.is_some() {
             return;
         }
-        let active = || (members.table.iter()).filter(|it| it.is_staying() && it.reads_folds());
+        let active = || {
+            (members.table.iter())
+                .filter(|it| it.is_staying() && it.has_capability(Capability::Map))
+        };
         let rank = active().filter(|it| it.id() < env.own_id).count();
         if slot.checked_rem(number(active().count())) == Some(number(rank))
             && active().any(|it| it.id() == env.own_id)
@@ -125,7 +129,7 @@ fn rules(now: UnixTime, env: &Env, members: &Members, returning: usize) -> FoldR
     let (config, table) = (&env.config, &members.table);
     let max_tombstones = usize::try_from(config.max_tombstones).unwrap_or(usize::MAX);
     let live = table.live_len().saturating_sub(returning);
-    let permit = if is_large_group(returning, live) || table.iter().any(Record::prevents_folds) {
+    let permit = if is_large_group(returning, live) {
         FoldPermit::Repair
     } else {
         FoldPermit::All
@@ -180,14 +184,13 @@ fn writer(members: &Members, origin: Origin) -> Writer {
     };
     let generation = record.log().generation();
     let has_left = has_left(record);
-    if origin.generation < generation || origin.generation == generation && has_left {
+    if origin.generation < generation || (origin.generation == generation && has_left) {
         Writer::Ended
     } else if has_left || record.log().fate() == Some(Fate::Lost) {
         // A log that is later than a member that left may belong to its successor.
         Writer::Lost
     } else {
-        // This includes a removed member of an older release. If it returned, it would start its
-        // next subtotal from zero instead of from its receipt.
+        // This includes a removed member whose fate is unknown.
         Writer::Present
     }
 }

@@ -1,6 +1,7 @@
-//! Flow control of a delta for a peer without flows, such as release 0.2.0 or 0.3.0 (rule M6c).
+//! Flow control of a delta without a flow (rule M6c): all flows are taken, or the peer's log has
+//! not arrived.
 //!
-//! Such a peer requests each window of chunks. [`window_recovery`](super::window_recovery) is the
+//! The peer requests each window of chunks. [`window_recovery`](super::window_recovery) is the
 //! receiving side.
 
 use core::time::Duration;

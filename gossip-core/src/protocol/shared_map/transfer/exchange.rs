@@ -48,7 +48,7 @@ impl DeltaRequest<'_> {
             return None;
         }
         match (is_vector_request(self.pull), self.mark()) {
-            // Earlier releases take confirmations only from the frontiers that are listed.
+            // A request without a mark takes confirmations only from the listed frontiers.
             (true, None) => Some(VectorScope::Whole),
             (true, Some(_)) | (false, None) => Some(VectorScope::Active),
             (false, Some(mark)) => (!reply.is_partial).then(|| mark.next_scope()),
@@ -285,7 +285,7 @@ impl SharedMap {
             self.make_wait(effects, peer.origin.id);
         } else if let Some(number) = reply.serve {
             // An initial sync and a hand-over wait for the current state.
-            if peer.accepts_steps
+            if peer.is_known
                 && pull.ask == Ask::News
                 && !self.hand_over.has_begun()
                 && let Some(limit) = self.sending.backlog.step_limit(env.now, peer.origin)
@@ -309,7 +309,6 @@ impl SharedMap {
                 has_loss: pull.session != 0 && reply.resumed != Some(true),
             };
             if !self.send_batches(env, effects, peer, number, pull, window)
-                && !peer.is_outdated
                 && let left @ 1.. = self.admit_delta(env, effects, (peer, number), pull, request)
             {
                 let to = peer.receiver();

@@ -391,8 +391,8 @@ fn the_votes_of_a_degraded_process_hide_a_key_only_if_one_voter_suffices() {
     }
 }
 
-/// Release 0.4.0 waits for every write that was shown, and without a basis for every older member
-/// that is down.
+/// This rule waits for every write that was shown, and without a basis for every older member that
+/// is down.
 #[test]
 #[ignore = "long"]
 fn the_model_rejects_waiting_for_every_absent_member() {

@@ -1,6 +1,7 @@
 //! Writes that are offered instead of pushed.
 
 use super::*;
+use crate::base::capability::Capability;
 use crate::model::member_log::attribute::CAPABILITIES;
 use crate::model::membership::MemberState;
 use crate::model::replica::{Ask, Cursor, Pull};
@@ -158,7 +159,7 @@ fn a_contended_link_sends_one_copy_to_another_datacenter() {
     };
     let mut is_served = |id, is_local, has_served_neighbour| {
         let mut peer = Peer {
-            can_wait: true,
+            is_known: true,
             is_local,
             has_served_neighbour,
             ..b.peer()

@@ -20,18 +20,6 @@ fn a_chunk_that_answers_a_syn_is_no_rtt_sample_for_an_old_request() {
 }
 
 #[test]
-fn a_node_without_a_basis_takes_batches_from_a_member_that_may_send_no_deltas() {
-    let (mut a, mut b) = pair(|_| ());
-    a.put("k", "v");
-    a.flush();
-    a.messages();
-    a.receive_summary(&b, ModeTag::Pull);
-    deliver(&mut a, &mut b);
-    assert_eq!(b.context.effects.metrics.map_deltas_applied, 0);
-    assert!(!b.map.map.has_basis() && b.get("k").is_some());
-}
-
-#[test]
 fn a_delta_is_kept_while_rare_chunks_arrive_behind_a_gap() {
     let (mut a, mut b) = pair(|_| ());
     for body in &begin_delta(&mut a, &mut b)[1..] {
