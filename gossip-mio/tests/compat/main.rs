@@ -25,6 +25,7 @@ mod keys;
 mod lost_members;
 mod mixture;
 mod options;
+mod refusal;
 mod release;
 mod replication;
 mod schema;

@@ -14,6 +14,11 @@ pub(crate) fn released_agent() -> PathBuf {
     required("COMPAT_AGENT").into()
 }
 
+/// The agent of a release that is too old, which `.ci/compat refusal` builds.
+pub(crate) fn outdated_agent() -> PathBuf {
+    required("COMPAT_OUTDATED_AGENT").into()
+}
+
 /// The directory to save new recordings in, if `.ci/compat record` asks for them.
 pub(crate) fn record_into() -> Option<PathBuf> {
     env::var_os("COMPAT_RECORD").map(PathBuf::from)
