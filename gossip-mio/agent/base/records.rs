@@ -28,6 +28,9 @@ pub(crate) const INCOMPLETE_MARKER: &str = r#"{"incomplete":true}"#;
 /// The maximum length of an unknown field's name in a message.
 const MAX_NAME_CHARS: usize = 64;
 
+/// The maximum length of a JSON error in a message. It may quote a value of any length.
+const MAX_CAUSE_CHARS: usize = 200;
+
 const EXAMPLE: &str = r#"write one object per line, like {"key":"color","value":"blue"}"#;
 
 const CR_ALONE: &str = "the lines end in CR alone: save the file with LF or CRLF";
@@ -356,12 +359,24 @@ fn explain(text: &str, error: &serde_json::Error) -> String {
         return format!("column {column}, text follows the object: {EXAMPLE}");
     };
     if !error.is_data() {
-        return format!("column {column}, the JSON is invalid: {EXAMPLE}");
+        return format!("column {column}, {}: {EXAMPLE}", cause(error));
     }
     match tracked.path().iter().next() {
+        Some(Segment::Map { key }) if key == "counter" => format!(
+            "the counter is invalid ({}): use a 64-bit integer without quotes",
+            cause(error)
+        ),
         Some(Segment::Map { key }) => explain_field(key),
         _ => format!("column {column}, a field is repeated: remove one"),
     }
+}
+
+/// An error's own description without its position, as a short clause of a message.
+fn cause(error: &serde_json::Error) -> String {
+    let position = format!(" at line {} column {}", error.line(), error.column());
+    // A colon and a space would end the problem, and start the remedy.
+    let text = error.to_string().replace(&position, "").replace(": ", ", ");
+    text.chars().take(MAX_CAUSE_CHARS).collect()
 }
 
 /// Says what a field that could not be read should hold.
@@ -369,7 +384,6 @@ fn explain_field(name: &str) -> String {
     match name {
         "key" => "the key is not a string: put it in quotes".into(),
         "value" => r#"the value is not a string: use "text" or {"hex":"00ff"}"#.into(),
-        "counter" => "the counter is invalid: use a 64-bit integer without quotes".into(),
         "policy" => "the policy is unknown: use last_write_wins, keep_siblings or merge".into(),
         "expires_ms" => "expires_ms is invalid: use Unix milliseconds without quotes".into(),
         "ttl_s" => "ttl_s is invalid: use a number of seconds without quotes".into(),
