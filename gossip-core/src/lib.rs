@@ -185,7 +185,7 @@ pub use crate::api::config::Compression;
 pub use crate::api::config::secret::{Encryption, MAX_KEYS, SecretKey, SecretKeyError};
 pub use crate::api::config::{
     AddressRange, AddressRangeError, Admission, Config, ConfigError, ConfigWarning, Dissemination,
-    Mode, PhiModel, Setting, SettingsDigest,
+    Mode, PhiModel, Preset, Setting, SettingsDigest,
 };
 #[cfg(feature = "coordinates")]
 pub use crate::api::coordinate::Coordinate;
@@ -220,7 +220,7 @@ pub use crate::model::replica;
 pub use crate::serde_repr::config::deserialize_size;
 #[cfg(feature = "serde")]
 #[doc(hidden)]
-pub use crate::serde_repr::config::{Preset, ProtocolTable, parse_duration};
+pub use crate::serde_repr::config::{ProtocolTable, parse_duration};
 #[cfg(feature = "map")]
 pub use node::ReplicationWait;
 pub use node::{

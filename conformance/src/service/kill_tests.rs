@@ -9,7 +9,7 @@ use crate::sim::network::{Effect, Scope};
 use crate::testkit::{SECOND, hosts};
 
 fn tolerant() -> Options {
-    Simulation::of(2).each(|_, config| *config = Config::tolerant())
+    Simulation::of(2).each(|_, config| *config = Config::lan())
 }
 
 fn formed(options: Options) -> Simulation {

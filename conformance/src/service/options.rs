@@ -161,7 +161,7 @@ impl Options {
     }
 
     /// Turns half of the crashes of [`fuzz`](super::fuzz) into [kills](super::Simulation::kill). Set
-    /// it if the nodes use [`Config::tolerant`] or [`Config::trust_refusals`]. It changes the runs
+    /// it if the nodes use [`Config::trust_refusals`]. It changes the runs
     /// of saved inputs.
     pub const fn kills(mut self) -> Self {
         self.has_kills = true;

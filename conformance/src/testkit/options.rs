@@ -74,7 +74,7 @@ impl Options {
 
     /// Changes the configuration of all nodes, including those added later.
     ///
-    /// Assigning a preset such as [`Config::tolerant`] erases the seeds, so call
+    /// Assigning a preset such as [`Config::wan`] erases the seeds, so call
     /// [`seeds`](Self::seeds) afterwards.
     pub fn config(mut self, change: impl Fn(&mut Config)) -> Self {
         change(&mut self.common);

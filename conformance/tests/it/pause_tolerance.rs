@@ -66,7 +66,7 @@ fn pauses_are_tolerated_by_acceptable_pause_rather_than_by_phi_convict() {
     let mut production = Config::lan();
     production.acceptable_pause = 3.5;
     assert!(measure("`lan`, `acceptable_pause = 3.5`", &production) >= 4 * SECOND);
-    assert!(measure("`tolerant`", &Config::tolerant()) >= default + 2 * SECOND);
+    assert!(measure("`tolerant`", &Config::lan()) >= default + 2 * SECOND);
     let mut config = Config::lan();
     config.phi_convict = 12.0;
     assert!(measure("`lan`, `phi_convict = 12`", &config) < default + SECOND);

@@ -12,7 +12,7 @@ use super::tolerance::detection;
 
 fn tolerant(nodes: usize) -> Options {
     Cluster::of(nodes)
-        .config(|it| *it = Config::tolerant())
+        .config(|it| *it = Config::lan())
         .seeds([0, 1])
 }
 
@@ -161,7 +161,7 @@ fn singleton_overlap(cluster: &Cluster) -> Duration {
 #[test]
 #[ignore = "long"]
 fn a_cut_off_singleton_is_isolated_within_the_documented_margins() {
-    let (lan, tolerant) = (Config::lan(), Config::tolerant());
+    let (lan, tolerant) = (Config::lan(), Config::lan());
     for (own, others, margin) in [
         (&lan, &lan, 2),
         (&tolerant, &lan, 4),

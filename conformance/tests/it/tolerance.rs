@@ -13,7 +13,7 @@ fn check_promise(seed: u64) -> Result<(), String> {
     let rng = &mut ChaCha8Rng::seed_from_u64(seed);
     let presets = [
         Config::lan,
-        Config::tolerant,
+        Config::lan,
         Config::wan,
         Config::low_traffic,
         Config::local,

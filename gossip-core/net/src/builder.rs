@@ -189,7 +189,8 @@ impl Builder {
         let tls = config.tls.as_ref();
         let tls = tls.map(|it| Tls::start(it, &config.name)).transpose()?;
         let reactor = self.reactor.as_ref();
-        let (transport, placement) = match self.endpoint {
+        let binds = matches!(self.endpoint, Endpoint::Bind);
+        let (transport, mut placement) = match self.endpoint {
             Endpoint::Bind => open_builtin(&config, None, tls.clone(), reactor)?,
             Endpoint::Socket(socket) => {
                 // The application has chosen the size, possibly with privileges that it has dropped.
@@ -204,6 +205,10 @@ impl Builder {
                 open_custom(&config, transport)?
             }
         };
+        if !binds {
+            // Members may know the application's port, even if `bind` has none.
+            placement.config.bind = placement.local;
+        }
         let random = self.seed.map_or_else(system_random, |seed| Ok(seed.0))?;
         let clock = self.clock.unwrap_or_else(|| Arc::new(SystemClock));
         // A custom transport need not use the host's interfaces.

@@ -313,8 +313,9 @@ impl Resolver {
         let seeds = self.seeds.addresses();
         let is_pending = self.schedules.values().any(|one| one.ended.is_none());
         // An unchanged list must not undo seeds that the application has set by command.
-        let is_same =
-            |old: &SeedList| old.addresses() == seeds && old.first() == self.seeds.first();
+        let is_same = |old: &SeedList| {
+            old.addresses() == seeds && old.is_resolved() == self.seeds.is_resolved()
+        };
         if (seeds.is_empty() && is_pending) || self.published.as_ref().is_some_and(is_same) {
             return;
         }

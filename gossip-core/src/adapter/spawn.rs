@@ -37,7 +37,8 @@ pub struct Config {
     ///
     /// If host names repeat across datacenters, add a prefix, as in `eu/db-1` and `us/db-1`.
     pub name: String,
-    /// The local address to bind. With port 0 the system chooses a free port.
+    /// The local address to bind. With port 0 the system chooses a free port, and a node without
+    /// seeds is [ready](Node::readiness) at once.
     pub bind: SocketAddr,
     /// The address at which peers reach this node, if it differs from the bound one, as behind a
     /// NAT. Port 0 stands for the bound port.
@@ -132,7 +133,7 @@ impl Config {
     ) -> Result<Node, SpawnError> {
         let (settings, identity) = self.parts(local)?;
         let mut node = Node::new(settings, identity, random, Instant::ORIGIN, wall)?;
-        node.set_seed_order(&self.seeds()?);
+        self.prepare(&mut node)?;
         Ok(node)
     }
 
@@ -149,8 +150,17 @@ impl Config {
     ) -> Result<Node, SpawnError> {
         let (settings, identity) = self.parts(local)?;
         let mut node = Node::restore(settings, identity, random, Instant::ORIGIN, wall, records)?;
-        node.set_seed_order(&self.seeds()?);
+        self.prepare(&mut node)?;
         Ok(node)
+    }
+
+    fn prepare(&self, node: &mut Node) -> Result<(), SpawnError> {
+        node.record_seed_names(&self.seeds()?);
+        // No member can know a port that the system has just picked.
+        if self.bind.port() == 0 {
+            node.start_alone();
+        }
+        Ok(())
     }
 
     fn parts(&self, local: SocketAddr) -> Result<(crate::Config, Identity), SpawnError> {

@@ -11,6 +11,7 @@ mod check;
 #[cfg(feature = "compression")]
 mod compression;
 mod digest;
+mod preset;
 #[cfg(feature = "encryption")]
 pub(crate) mod secret;
 mod setting;
@@ -26,6 +27,7 @@ pub use admission::{AddressRange, AddressRangeError, Admission};
 #[cfg(feature = "compression")]
 pub use compression::Compression;
 pub use digest::SettingsDigest;
+pub use preset::Preset;
 pub use setting::{ConfigError, ConfigWarning, Setting};
 
 /// The default of `Config::neighbours`.
@@ -93,7 +95,8 @@ pub enum PhiModel {
 /// | Keep clusters apart | [`cluster`](Self::cluster) |
 /// | Encrypt, and lock outsiders out | `keys`, with the `encryption` feature |
 /// | Advertise a role or a port from the start | [`attributes`](Self::attributes) |
-/// | Tolerate longer pauses | The preset [`tolerant`](Self::tolerant), or [`acceptable_pause`](Self::acceptable_pause) |
+/// | Suit another kind of network | [`set_preset`](Self::set_preset) |
+/// | Tolerate longer pauses | [`acceptable_pause`](Self::acceptable_pause) |
 /// | Span several sites | [`datacenter`](Self::datacenter) |
 /// | Hold more data | [`max_map`](Self::max_map) |
 ///
@@ -135,17 +138,17 @@ pub struct Config {
     /// later. Default empty.
     pub attributes: Vec<(Key, Value)>,
     /// Addresses to contact when joining: three to five nodes that are usually up. The node skips
-    /// its own address, so all nodes can share one list. The first listed seed may start the
-    /// cluster; see [`Node::readiness`](crate::Node::readiness). Default empty, which suits the
-    /// first node of a cluster.
+    /// its own address, so all nodes can share one list. Default empty, which suits the first node of
+    /// a cluster.
     pub seeds: Vec<SocketAddr>,
     /// Whether more seeds will arrive through [`Command::SetSeeds`](crate::Command::SetSeeds), for
-    /// example after a DNS lookup. A node without seeds starts a new cluster immediately; with this
-    /// set, it first waits three intervals for an answer. Default `false`.
+    /// example after a DNS lookup. A node without seeds then does not start a cluster. Default
+    /// `false`.
     pub seeds_to_come: bool,
-    /// Whether this node may start a cluster when none of its seeds answers. Without it, such a
-    /// node is not [ready](crate::Node::readiness) until it finds a member, unless it is the first
-    /// listed seed. It contacts its seeds either way. Set it on one node at most. Default `false`.
+    /// Whether this node may start a cluster when none of its seeds answers, and at once if it has
+    /// none. It is then [ready](crate::Node::readiness) even if its cluster is only out of reach, so
+    /// set it for the first start of one node at most. It contacts its seeds either way. Default
+    /// `false`.
     pub bootstrap: bool,
     /// The number of members that the node must know before it completes its join, counting itself
     /// and members that are live, joining or down. Set it when the cluster size is known, so that
@@ -223,13 +226,14 @@ pub struct Config {
     /// on a very regular link from looking like a failure. Range 0.01 to 1. Default 0.1.
     pub min_deviation: f64,
     /// The silence tolerated beyond what past heartbeats predict, in intervals. Range 0 to 60.
-    /// Default 1.4: one lost heartbeat never causes a suspicion, and two barely do.
+    /// Default 3.5, which tolerates a pause of 4.5 s, as virtual machines and busy hosts have them.
     ///
     /// On an otherwise healthy network, a member that is silent for no longer is not marked down,
     /// unless its host refuses traffic and `trust_refusals` is set.
     pub acceptable_pause: f64,
     /// Whether a member is suspected without waiting for `acceptable_pause` if its host refuses
-    /// traffic to its port. Nodes may differ in it. Default false.
+    /// traffic to its port. Nodes may differ in it. Default true, because an embedded node dies
+    /// with its service. The agent can restart while its service runs, so its default is false.
     ///
     /// A dead process is then detected within two intervals, so a quick restart is reported as a
     /// failure too. That takes both of these, or `acceptable_pause` applies as usual:
@@ -428,8 +432,8 @@ impl Config {
             phi_convict: 8.0,
             window: 64,
             min_deviation: 0.1,
-            acceptable_pause: 1.4,
-            trust_refusals: false,
+            acceptable_pause: 3.5,
+            trust_refusals: true,
             max_clock_skew: Duration::from_secs(60),
             remove_after: Duration::from_secs(24 * 3600),
             gc_grace: Duration::from_secs(10 * 24 * 3600),
@@ -461,71 +465,27 @@ impl Config {
         }
     }
 
-    /// The preset for a node that is embedded in a service, on a virtual machine or a busy host.
-    /// It can be rolled out node by node, and differs from [`Config::lan`] in:
-    ///
-    /// - `acceptable_pause` 3.5, which tolerates a silence of about 4.5 s;
-    /// - [`trust_refusals`](Self::trust_refusals), so that a dead process is still detected within
-    ///   2 s if its host's refusals are reported.
-    ///
-    /// The adapters report them for TCP, and on Linux for UDP. A custom loop must call
-    /// [`Node::handle_refusal`](crate::Node::handle_refusal). Without refusals, detection takes
-    /// about 5 s, which is 2 s longer than with [`Config::lan`].
-    ///
-    /// Assign a preset before any other setting, because it resets the seeds, cluster and keys too.
-    #[must_use]
-    pub const fn tolerant() -> Self {
-        let mut config = Self::lan();
-        config.acceptable_pause = 3.5;
-        config.trust_refusals = true;
-        config
-    }
-
-    /// The preset for nodes spread over the internet. It differs from [`Config::lan`] in:
-    ///
-    /// - `interval` 3 s and `phi_convict` 10, to tolerate slow links;
-    /// - `fanout` 4, to make up for the less frequent rounds;
-    /// - `max_datagram` 1200, to fit the IPv6 minimum MTU of 1280 bytes.
+    /// The defaults with [`Preset::Wan`].
     #[must_use]
     pub const fn wan() -> Self {
-        let mut config = Self::lan();
-        config.interval = Duration::from_secs(3);
-        config.fanout = 4;
-        config.phi_convict = 10.0;
-        config.max_datagram = 1200;
-        config
+        Self::with_preset(Preset::Wan)
     }
 
-    /// The preset for a LAN on which idle traffic matters. An idle node sends at most two datagrams
-    /// a second instead of eight. It differs from [`Config::lan`] in:
-    ///
-    /// - `interval` 2 s and `neighbours` 2, for one heartbeat a second;
-    /// - `acceptable_pause` 0.7 and `min_deviation` 0.05, which are the same times as there;
-    /// - `phi_suspect` 4 and `phi_convict` 6, so that a crash is still detected within 5 s.
-    ///
-    /// A verdict rests on fewer observers, and repairs after packet loss take longer.
+    /// The defaults with [`Preset::LowTraffic`].
     #[must_use]
     pub const fn low_traffic() -> Self {
-        let mut config = Self::lan();
-        config.interval = Duration::from_secs(2);
-        config.neighbours = 2;
-        config.acceptable_pause = 0.7;
-        config.min_deviation = 0.05;
-        config.phi_suspect = 4.0;
-        config.phi_convict = 6.0;
-        config
+        Self::with_preset(Preset::LowTraffic)
     }
 
-    /// The preset for tests on one machine. It differs from [`Config::lan`] in:
-    ///
-    /// - `interval` 100 ms, ten times faster than recommended;
-    /// - `acceptable_pause` 5 intervals, because a busy machine can pause a process for hundreds of
-    ///   milliseconds.
+    /// The defaults with [`Preset::Local`].
     #[must_use]
     pub const fn local() -> Self {
+        Self::with_preset(Preset::Local)
+    }
+
+    const fn with_preset(preset: Preset) -> Self {
         let mut config = Self::lan();
-        config.interval = Duration::from_millis(100);
-        config.acceptable_pause = 5.0;
+        config.set_preset(preset);
         config
     }
 }

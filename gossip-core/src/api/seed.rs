@@ -167,10 +167,10 @@ impl SeedList {
         addresses.copied().collect()
     }
 
-    /// The addresses of the first listed seed. Empty while that seed is unresolved.
+    /// Whether every seed has an address.
     #[must_use]
-    pub fn first(&self) -> &[SocketAddr] {
-        self.entries.first().map_or(&[], |entry| &entry.addresses)
+    pub fn is_resolved(&self) -> bool {
+        self.entries.iter().all(|entry| !entry.addresses.is_empty())
     }
 
     /// The names to resolve, each as in [`Seed::Name`].
@@ -318,10 +318,10 @@ mod tests {
         let (one, two) = (address("10.0.0.9:1"), address("10.0.0.2:1"));
         let texts = ["a:1".to_owned(), two.to_string()];
         let mut seeds = SeedList::parse(&[], &texts).unwrap();
-        assert_eq!((seeds.first(), seeds.addresses()), (&[][..], vec![two]));
+        assert_eq!((seeds.is_resolved(), seeds.addresses()), (false, vec![two]));
         seeds.found("a:1", [one], two);
         assert_eq!(seeds.addresses(), [one, two]);
-        assert_eq!(seeds.first(), [one]);
+        assert!(seeds.is_resolved());
 
         let mut reordered = SeedList::parse(&[two], &texts[..1]).unwrap();
         reordered.inherit(&seeds);

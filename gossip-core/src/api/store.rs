@@ -16,7 +16,7 @@
 //!
 //! | Key | Value | Purpose |
 //! |---|---|---|
-//! | `Format` | format version, names and peak size | rejecting another node's store; expiry |
+//! | `Format` | format version, names, peak size and whether the map was synced | rejecting another node's store; expiry |
 //! | `Stamp` | the latest stamp | monotonic generations and stamps, even if the clock went back |
 //! | `Attributes` | the attributes set by the application | advertising them from the start |
 //! | `Member`, by id | the member's address | finding the cluster if no seed responds |

@@ -13,7 +13,7 @@ use super::state::Host;
 use crate::adapter::tls::{TlsCause, TlsStatus};
 use crate::adapter::transport::TransportStats;
 use crate::base::identity::NodeId;
-use crate::node::{Node, Readiness, Standing, Status};
+use crate::node::{Node, Standing, Status};
 
 pub use text::{Metric, count, exposition, float};
 
@@ -29,15 +29,6 @@ pub fn beyond_grace(unsettled: Duration, interval: Duration) -> Duration {
     match unsettled < interval.saturating_mul(UNSETTLED_GRACE_INTERVALS) {
         true => Duration::ZERO,
         false => unsettled,
-    }
-}
-
-/// Whether a node has the map of its cluster, which a node whose seeds do not answer has not.
-#[must_use]
-pub fn is_synced(node: &Node) -> bool {
-    match node.readiness() {
-        Readiness::Leaving | Readiness::Left => node.is_map_synced(),
-        readiness => readiness.is_ready(),
     }
 }
 
@@ -101,7 +92,7 @@ impl Host {
             #[rustfmt::skip]
             let own = [
                 truth("gossip_isolated", "1 if all other members are unreachable, which usually means that this node is partitioned.", node.is_isolated()),
-                truth("gossip_map_synced", "1 once this node has completed its initial sync of the shared map.", is_synced(node)),
+                truth("gossip_map_synced", "1 once this node has completed its initial sync of the shared map.", node.is_map_synced()),
                 truth("gossip_ready", "1 while this node is ready: it has joined or started a cluster and has the shared map.", is_running && node.readiness().is_ready()),
                 gauge("gossip_table_hash", "48-bit hash of the member table; equal on converged nodes.", first_48_bits(node.table_hash())),
                 gauge("gossip_map_hash", "48-bit hash of the shared map and all member state; equal on converged nodes.", first_48_bits(node.map_hash())),

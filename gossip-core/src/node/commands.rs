@@ -260,6 +260,7 @@ impl Node {
             return;
         }
         let before = core::mem::replace(&mut env.config.seeds, seeds);
+        self.local.expect_answer();
         #[cfg(feature = "std")]
         self.local.on_seeds_changed(env);
         if members.table.live_len() <= 1 {

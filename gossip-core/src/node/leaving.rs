@@ -20,7 +20,7 @@ impl Node {
     }
 
     pub(super) fn leave(&mut self) {
-        let knows_cluster = self.members.is_learned || self.readiness() == super::Readiness::Ready;
+        let knows_cluster = self.local.knows_cluster(&self.env);
         self.local
             .leave(&self.env, &mut self.effects, knows_cluster);
         #[cfg(feature = "map")]

@@ -125,7 +125,7 @@ use crate::wire::framing::Framing;
 /// |---|---|
 /// | Seeds with names | Set [`Config::seeds_to_come`], resolve them periodically, and call [`handle_seeds`](Self::handle_seeds) |
 /// | An address that changes | Pass [`SetAddress`](crate::Command::SetAddress) |
-/// | [`Config::tolerant`] or [`Config::trust_refusals`] | Report closed ports to [`handle_refusal`](Self::handle_refusal), or a dead process is detected as late as a dead host |
+/// | [`Config::trust_refusals`], which is the default | Report closed ports to [`handle_refusal`](Self::handle_refusal), or a dead process is detected as late as a dead host |
 /// | Persistence | Create the node with `restore`, and store each batch of `poll_store` atomically and in order |
 /// | Compression | Set `Config::compression`, whose default means off in a custom loop |
 /// | Large datagrams | Call `enable_large_datagrams` before the first step 3, size the buffers by `LARGE_DATAGRAM`, and use a socket that does not fragment |

@@ -152,15 +152,14 @@ impl Node {
 
 #[cfg(feature = "map")]
 impl Node {
-    /// Whether this node has the map of the members that it knows.
+    /// Whether this process has synced with its cluster's map: it is [ready](Self::readiness), or
+    /// was until it began to leave.
     ///
-    /// It becomes true with [`Event::MapSynced`](crate::Event::MapSynced). If that happened before
-    /// the node found its cluster, it is false again until the node has that cluster's map. It is
-    /// true for a node whose seeds do not answer, so [`readiness`](Self::readiness) is the better
-    /// check before serving.
+    /// It becomes true with [`Event::MapSynced`](crate::Event::MapSynced). A node that has started
+    /// a cluster and then finds an older one is not synced until it has that cluster's map.
     #[must_use]
     pub const fn is_map_synced(&self) -> bool {
-        self.shared_map.is_synced()
+        self.local.was_ready() && self.shared_map.is_synced()
     }
 
     /// Up to 16 absent members that held shared keys which this node lacks, while it reaches no

@@ -10,15 +10,15 @@ use crate::protocol::local::readiness::{MapSync, Readiness};
 impl Node {
     /// Whether this node has joined its cluster and has the shared map, or why not. O(1).
     ///
-    /// A node whose seeds do not answer still emits [`Event::Joined`](crate::Event::Joined) and
-    /// `Event::MapSynced`, but it is ready on its own only if it may start a cluster:
+    /// A node is ready once it has found a member and caught up with the map. Without another
+    /// member, it is ready only if it may start a cluster:
     ///
-    /// - it has no seeds, and [none are to come](crate::Config::seeds_to_come);
-    /// - it is itself the first listed seed; or
-    /// - [`Config::bootstrap`](crate::Config::bootstrap) is set.
+    /// - [`Config::bootstrap`](crate::Config::bootstrap) is set; or
+    /// - it has no seed but itself, [none are to come](crate::Config::seeds_to_come), and no member
+    ///   has called it for three intervals.
     ///
-    /// The same applies to a node that was restored from a store. Any other node becomes ready once
-    /// it has found a member and caught up with the map.
+    /// The same applies to a node that was restored from a store. The first time that a node with a
+    /// map is ready, it emits `Event::MapSynced`.
     ///
     /// A ready node stays ready until it leaves, even while it [is isolated](Self::is_isolated).
     /// The exception is a node that became ready before it found its cluster: it is
@@ -49,13 +49,12 @@ impl Node {
             .readiness(&self.env, &self.members, self.map_sync())
     }
 
-    /// Replaces the seeds with the addresses of a list, like [`Command::SetSeeds`], and records
-    /// which seed is listed first. Use it when seeds have names: the addresses alone do not show
-    /// whether the first name has resolved, which [`readiness`](Self::readiness) depends on.
+    /// Replaces the seeds with the addresses of a list, like [`Command::SetSeeds`]. Use it when
+    /// seeds have names: the addresses alone do not show whether all names have resolved, which [`readiness`](Self::readiness) depends on.
     ///
     /// A node that is leaving or has left ignores the list.
     pub fn handle_seeds(&mut self, now: Instant, list: &SeedList) {
-        self.set_seed_order(list);
+        self.record_seed_names(list);
         let seeds = list.addresses();
         // Refused only by a node that is leaving, which needs no seeds.
         let _ = self.handle_command(now, Command::SetSeeds { seeds });
@@ -69,13 +68,40 @@ impl Node {
         is_lone.then(|| self.local.lone_readiness(&self.env))
     }
 
-    pub(crate) fn set_seed_order(&mut self, list: &SeedList) {
-        let first = list.first();
-        let has_names = !list.names().is_empty();
-        self.env.config.seeds_to_come |= has_names;
-        if has_names || !first.is_empty() {
-            self.local.set_first_seed(&self.env, first);
-        } else if self.local.clear_first_seed() {
+    /// Starts a cluster at once, if this new node has neither seeds nor stored members.
+    ///
+    /// Such a node otherwise waits three intervals, because it may have restarted while its
+    /// cluster still runs. Call this only if no member can know its address, as on a port that the
+    /// system has just picked. The adapters do so.
+    pub fn start_alone(&mut self) {
+        let (env, members, effects) = (&self.env, &mut self.members, &mut self.effects);
+        self.local.start_alone(env, members, &self.clocks, effects);
+        self.settle();
+        self.apply_effects();
+    }
+
+    /// Whether reads of the map show the cluster's data, rather than a map that has not arrived.
+    ///
+    /// That holds while the node is [ready](Self::readiness), and while it leaves after that. It
+    /// also holds from the start if the node has restored a map that was synced. That map may be
+    /// stale, as in a partition.
+    #[cfg(feature = "map")]
+    #[must_use]
+    pub fn has_cluster_map(&self) -> bool {
+        #[cfg(feature = "store")]
+        if self
+            .stored
+            .as_ref()
+            .is_some_and(|it| it.was_restored_synced)
+        {
+            return true;
+        }
+        self.is_map_synced()
+    }
+
+    pub(crate) fn record_seed_names(&mut self, list: &SeedList) {
+        self.env.config.seeds_to_come |= !list.names().is_empty();
+        if self.local.on_seed_list(list) {
             // The names that were to provide the seeds have been withdrawn.
             self.env.config.seeds_to_come = false;
         }
@@ -88,8 +114,15 @@ impl Node {
         if !self.emulates_no_map() {
             (self.shared_map).review_sync(&self.env, &mut self.members, &mut self.effects);
         }
-        self.local
+        let is_first = self
+            .local
             .review_readiness(&self.env, &self.members, self.map_sync());
+        #[cfg(feature = "map")]
+        if is_first && !self.emulates_no_map() {
+            self.effects.emit(crate::Event::MapSynced);
+        }
+        #[cfg(not(feature = "map"))]
+        let _ = is_first;
         // A timeout or `MarkSynced` can make a node ready without a peer's member table.
         self.review_learned();
     }

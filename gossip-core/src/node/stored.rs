@@ -25,9 +25,15 @@ pub(super) struct Stored {
     pub(super) configured: Vec<Key>,
     /// The format in the `Format` record, which also names the owner, once that is written.
     pub(super) format: Option<u8>,
-    /// The former size of the cluster, which ends the `Format` record.
+    /// The former size of the cluster, which is part of the `Format` record.
     #[cfg(feature = "map")]
     pub(super) peak: StoredPeak,
+    /// Whether the stored map has been synced with its cluster's, according to the `Format` record.
+    #[cfg(feature = "map")]
+    pub(super) is_synced: bool,
+    /// Whether that was so when the node started.
+    #[cfg(feature = "map")]
+    pub(super) was_restored_synced: bool,
     /// The number of stored members that had not left at the last scan.
     #[cfg(feature = "map")]
     pub(super) remaining: usize,
@@ -60,6 +66,8 @@ impl Records {
     ) -> Result<Self, RestoreError> {
         let mut read = Self::default();
         let mut is_empty = true;
+        #[cfg(feature = "map")]
+        let (mut synced_flag, mut has_writes) = (None, false);
         for (key, value) in records {
             is_empty = false;
             let value = value.as_ref();
@@ -71,7 +79,8 @@ impl Records {
                     skip_member_list(&mut rest)?;
                     #[cfg(feature = "map")]
                     {
-                        read.stored.peak = StoredPeak::decode(rest)?;
+                        (read.stored.peak, rest) = StoredPeak::decode(rest)?;
+                        synced_flag = rest.first().map(|flag| *flag != 0);
                     }
                 }
                 RecordKey::Stamp => {
@@ -84,13 +93,22 @@ impl Records {
                     read.stored.addresses.insert(id, address);
                 }
                 #[cfg(feature = "map")]
-                _ => read.replica.read(key, value)?,
+                _ => {
+                    has_writes |= matches!(key, RecordKey::Write(..));
+                    read.replica.read(key, value)?;
+                }
                 #[cfg(not(feature = "map"))]
                 _ => {}
             }
         }
         if !is_empty && read.stored.format.is_none() {
             return Err(RestoreError::Damaged);
+        }
+        #[cfg(feature = "map")]
+        {
+            // Releases up to 0.11.0 store no flag.
+            read.stored.is_synced = synced_flag.unwrap_or(has_writes);
+            read.stored.was_restored_synced = read.stored.is_synced;
         }
         Ok(read)
     }

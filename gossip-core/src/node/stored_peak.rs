@@ -39,26 +39,28 @@ struct Decline {
 }
 
 impl StoredPeak {
-    /// Decodes the end of the `Format` record. Further bytes are left to later versions.
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, Damaged> {
+    /// Decodes its part of the `Format` record, and returns the rest.
+    pub(super) fn decode(bytes: &[u8]) -> Result<(Self, &[u8]), Damaged> {
         if bytes.is_empty() {
-            return Ok(Self::default());
+            return Ok((Self::default(), bytes));
         }
-        let (members, next, age_s) = postcard::from_bytes(bytes).map_err(|_| Damaged)?;
-        let decline = Some(Decline {
+        let ((members, next, age_s), rest) =
+            postcard::take_from_bytes(bytes).map_err(|_| Damaged)?;
+        let decline = (members > 0).then(|| Decline {
             members: next,
             inherited_age: Duration::from_secs(age_s),
             ..Decline::default()
         });
-        Ok(Self { members, decline })
+        Ok((Self { members, decline }, rest))
     }
 
-    /// Appends nothing unless the cluster has shrunk.
+    /// Appends three zeros unless the cluster has shrunk.
     pub(super) fn encode(&self, record: &mut Vec<u8>) {
-        if let Some(decline) = &self.decline {
+        let numbers = self.decline.as_ref().map(|decline| {
             let age = decline.inherited_age.saturating_add(decline.added_age);
-            codec::append(record, &(self.members, decline.members, age.as_secs()));
-        }
+            (self.members, decline.members, age.as_secs())
+        });
+        codec::append(record, &numbers.unwrap_or_default());
     }
 
     /// Takes the number of members that the store lists into account, and returns the peak.
@@ -99,7 +101,7 @@ mod tests {
 
     /// Runs a process that sees each size for some seconds. Returns the number of writes.
     fn run(record: &mut Vec<u8>, sizes: &[(usize, usize)]) -> usize {
-        let mut peak = StoredPeak::decode(record).unwrap();
+        let (mut peak, _) = StoredPeak::decode(record).unwrap();
         let sizes = (sizes.iter()).flat_map(|(size, time)| core::iter::repeat_n(*size, *time));
         let mut writes = 0;
         for (second, size) in (0..).zip(sizes) {
@@ -114,7 +116,7 @@ mod tests {
     }
 
     fn restored(record: &[u8]) -> usize {
-        StoredPeak::decode(record).unwrap().restore(2)
+        StoredPeak::decode(record).unwrap().0.restore(2)
     }
 
     #[test]

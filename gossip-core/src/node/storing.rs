@@ -43,7 +43,8 @@ impl Node {
     ///   that no longer fit.
     /// - The node contacts the stored addresses of members as well as its seeds.
     /// - The stored map does not make the node [ready](Self::readiness), because the cluster may
-    ///   have moved on. It needs another member, unless it may start a cluster.
+    ///   have moved on. It needs another member, unless it may start a cluster. Until then, see
+    ///   `Node::has_cluster_map`.
     ///
     /// O(n log n) in the number of records.
     ///
@@ -124,7 +125,10 @@ impl Node {
         #[cfg(feature = "map")]
         {
             let hold = self.shared_map.map().longest_ttl();
-            if stored.peak.update(self.env.now, stored.remaining, hold) {
+            let has_new_peak = stored.peak.update(self.env.now, stored.remaining, hold);
+            let is_synced = self.is_map_synced() || stored.was_restored_synced;
+            if has_new_peak || stored.is_synced != is_synced {
+                stored.is_synced = is_synced;
                 self.store_owner(&mut stored, &mut batch);
             }
         }
@@ -178,7 +182,10 @@ impl Node {
         // The length of a list that is no longer used.
         owner.push(0);
         #[cfg(feature = "map")]
-        stored.peak.encode(&mut owner);
+        {
+            stored.peak.encode(&mut owner);
+            owner.push(stored.is_synced.into());
+        }
         batch.put(RecordKey::Format, &owner);
     }
 

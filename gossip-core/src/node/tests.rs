@@ -95,7 +95,9 @@ fn config(change: impl FnOnce(&mut Config)) -> Config {
 
 fn node_with(name: &str, port: u16, change: impl FnOnce(&mut Config)) -> Node {
     let identity = Identity::new(name, address(port)).unwrap();
-    Node::new(config(change), identity, [1; 32], Instant::ORIGIN, WALL).unwrap()
+    let mut node = Node::new(config(change), identity, [1; 32], Instant::ORIGIN, WALL).unwrap();
+    node.start_alone();
+    node
 }
 
 /// A node whose only seed is at this port.

@@ -214,7 +214,7 @@ impl Control {
             ReadinessInputs {
                 standing: node.standing(),
                 readiness: node.readiness(),
-                is_synced: map::is_synced(node),
+                is_synced: node.is_map_synced(),
                 is_isolated: node.is_isolated(),
                 is_alone: seeds::are_silent(node, local),
                 up: counts.up,

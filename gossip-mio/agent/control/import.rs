@@ -17,7 +17,6 @@ use crate::base::record_set::{MapSize, Position, ReadError, RecordSet};
 use crate::base::records::{Expiry, IfCut, Record, RecordLine, expires_ms, export_lines};
 use crate::http::message::Request;
 use crate::http::refusal::{Refusal, wrong};
-use crate::output::map;
 use crate::output::report::print_diagnostic;
 
 /// The minimum time between two progress reports.
@@ -254,7 +253,7 @@ fn effect_of(
         if current.is_some() && !is_counter && !is_start_value {
             return Err(CommandError::NoCounter.into());
         }
-        if !map::is_synced(node) {
+        if !node.is_map_synced() {
             let sentence = "this agent has not synced the map, so the counter could be counted twice: retry after gossip wait --synced";
             return Err(Refusal::new(503, sentence));
         }

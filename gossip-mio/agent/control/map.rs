@@ -38,7 +38,7 @@ impl Control {
     /// may come from another member, and no later update corrects an export.
     pub(super) fn plan_export(&self, request: &Request) -> Result<ExportPlan, Refusal> {
         let allows_unsynced = request.flag("allow_unsynced")?;
-        if !allows_unsynced && !self.handle.read(map::is_synced) {
+        if !allows_unsynced && !self.handle.read(Node::is_map_synced) {
             let sentence = "this agent has not synced the map, so the export could lack keys: retry after gossip wait --synced, or use --allow-unsynced";
             return Err(Refusal::new(503, sentence));
         }
@@ -128,7 +128,7 @@ impl Control {
         loop {
             let turn = self.gate.enter();
             let page = self.page((&plan.prefix, &after), MAX_PAGE_KEYS, export_lines, size);
-            if !plan.allows_unsynced && !self.handle.read(map::is_synced) {
+            if !plan.allows_unsynced && !self.handle.read(Node::is_map_synced) {
                 // The response ends without its last chunk, so the client sees a failure.
                 return Err(io::Error::other("the agent is no longer synced"));
             }
@@ -160,7 +160,7 @@ fn visible_or_refusal<'a>(node: &'a Node, key: &Key) -> Result<Vec<Reading<'a>>,
     if readings.is_empty() {
         let status = if node.is_deleted(key) { 410 } else { 404 };
         let nothing = map::nothing_under(node, key);
-        let remedy = match map::is_synced(node) {
+        let remedy = match node.is_map_synced() {
             true => "list the keys with gossip ls",
             false => "this agent has not synced the map, so retry after gossip wait --synced",
         };

@@ -18,7 +18,6 @@ use crate::api::data::{ChangeKind, ChangedEntry, MapLine};
 use crate::http::message::Request;
 use crate::http::refusal::Refusal;
 use crate::output::json::json_line;
-use crate::output::map::is_synced;
 
 /// The size from which clients share a value.
 const MIN_SHARED_BYTES: usize = 16 << 10;
@@ -95,7 +94,7 @@ impl MapLines {
         timeout: Duration,
     ) -> Result<impl Serialize + use<>, RecvTimeoutError> {
         let is_withheld = || match self.allows_cut_off {
-            true => !control.handle.read(is_synced),
+            true => !control.handle.read(gossip_mio::Node::is_map_synced),
             false => control.diagnosis.cut_off.withholds_map().is_some(),
         };
         if self.awaits_sync && is_withheld() {

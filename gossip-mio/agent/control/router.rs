@@ -209,7 +209,7 @@ impl Control {
         let route = request.path.get(1).filter(|_| request.method == "GET")?;
         READS
             .contains(&route.as_str())
-            .then(|| self.handle.read(map::is_synced))
+            .then(|| self.handle.read(Node::is_map_synced))
     }
 
     fn route(&self, request: &Request) -> Result<Answer, Refusal> {
@@ -366,7 +366,7 @@ impl Control {
         let partly = |error| Refusal::from(error).after("some keys may have been deleted");
         let deleted = deleted.map_err(partly)?;
         self.flush_within(BULK_FLUSH_TIMEOUT)?;
-        let map_synced = self.handle.read(map::is_synced);
+        let map_synced = self.handle.read(Node::is_map_synced);
         Ok(json(Timed::now(Deletion {
             deleted,
             map_synced,

@@ -86,7 +86,7 @@ impl Control {
             isolated: node.is_isolated(),
             readiness: Some(variant_name(node.readiness())),
             ready: Some(node.readiness().is_ready()),
-            map_synced: Some(map::is_synced(node)),
+            map_synced: Some(node.is_map_synced()),
             missing_map_holders: map::missing_holders(node),
             state_bytes: own.map(|own| own.state_bytes()),
             map_bytes: metrics.map_bytes,

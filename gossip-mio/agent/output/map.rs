@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use gossip_mio::Handle;
-pub(crate) use gossip_mio::gossip_core::host::metrics::is_synced;
 use gossip_mio::gossip_core::map::{Reading, Version};
 use gossip_mio::gossip_core::{Key, Node, NodeId, Value};
 use serde_json::json;
@@ -85,7 +84,7 @@ pub(crate) fn describe_stall(holders: &[String]) -> Option<String> {
 
 /// The error for deleting a key that the node does not know, with its remedy.
 pub(crate) fn unknown_key(node: &Node) -> &'static str {
-    if is_synced(node) {
+    if node.is_map_synced() {
         "this agent has no such key, so nothing was deleted: list the keys with gossip ls"
     } else {
         "this agent has no such key and has not synced the map yet, so nothing was deleted: retry after gossip wait --synced"

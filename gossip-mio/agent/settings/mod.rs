@@ -195,10 +195,18 @@ fn hide(value: &mut serde_json::Value) {
     }
 }
 
+/// The agent's defaults for a preset. It can restart while its service keeps working, so unlike an
+/// embedded node it does not trust refusals.
+fn defaults_of(preset: Preset) -> gossip_core::Config {
+    let mut config = preset.config();
+    config.trust_refusals = false;
+    config
+}
+
 impl Default for Settings {
     fn default() -> Self {
         let preset = Preset::default();
-        let config = preset.config();
+        let config = defaults_of(preset);
         let adapter = Config::new(
             "",
             SocketAddr::from(([127, 0, 0, 1], address::DEFAULT_PORT)),
@@ -239,7 +247,7 @@ impl Default for Settings {
 impl Settings {
     /// The preset with the `[protocol]` section applied.
     fn tuned_preset(&self) -> gossip_core::Config {
-        let mut config = self.preset.config();
+        let mut config = defaults_of(self.preset);
         self.protocol.apply(&mut config);
         config
     }

@@ -20,7 +20,6 @@ pub(super) fn warning(given: &Table, settings: &Settings) -> Option<String> {
         ("wan", Config::wan()),
         ("local", Config::local()),
         ("low_traffic", Config::low_traffic()),
-        ("tolerant", Config::tolerant()),
     ];
     presets.iter().find_map(|(other_name, other)| {
         let (other, mut keys) = (table(other)?, Vec::new());

@@ -65,7 +65,7 @@ fn each_example_has_what_the_doctor_requires_or_is_marked_as_a_trial() {
 #[test]
 fn the_shipped_deployments_have_the_pause_tolerance_of_the_tolerant_preset() {
     const VARIABLE: &str = "GOSSIP_PROTOCOL_ACCEPTABLE_PAUSE";
-    let pause = gossip_core::Config::tolerant().acceptable_pause;
+    let pause = gossip_core::Config::lan().acceptable_pause;
 
     let containers = page("containers.md");
     let agents = containers.matches("agent --name").count();

@@ -14,7 +14,7 @@ type Outcome = Result<(), Box<dyn Error + Send + Sync>>;
 )]
 async fn start(name: &str) -> Result<Handle, Box<dyn Error + Send + Sync>> {
     let mut config = Config::new(name, "127.0.0.1:0".parse()?);
-    config.node = gossip_net::gossip_core::Config::tolerant();
+    config.node.set_preset(gossip_net::gossip_core::Preset::Wan);
     config.node.cluster = format!("excerpts-{}", std::process::id());
     let (handle, _) = gossip_net::tokio::spawn(config).await?;
     handle.wait_ready(Duration::from_secs(30)).await?;

@@ -118,6 +118,9 @@ impl World {
             Some(disk) => Node::restore(config, identity, seed, instant, wall, disk.records()),
         };
         let mut node = node.expect("checked when the host was added");
+        if host.starts == 1 {
+            node.start_alone();
+        }
         if !host.omitted.is_empty() {
             node.emulate_build_without(&host.omitted);
         }

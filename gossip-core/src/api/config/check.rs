@@ -344,7 +344,6 @@ mod tests {
         assert_eq!(Config::lan().warnings(), []);
         assert_eq!(Config::wan().warnings(), []);
         assert_eq!(Config::low_traffic().warnings(), []);
-        assert_eq!(Config::tolerant().warnings(), []);
     }
 
     #[test]

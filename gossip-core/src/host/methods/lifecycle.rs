@@ -13,7 +13,7 @@ macro_rules! lifecycle_methods {
         /// [`Handle::readiness`].
         ///
         /// After [`Handle::set_seeds`], a node that has never synced with a member waits as if it
-        /// had started with those seeds. If none answers, only the first listed seed or a node with
+        /// had started with those seeds. If none answers, only a node with
         /// [`bootstrap`](gossip_core::Config::bootstrap) succeeds, after three intervals.
         ///
         /// # Errors

@@ -3,6 +3,8 @@
 //! Damping applies to the kind of silence that has caused it. Failures together with other members
 //! point to a link, and do not delay the verdict on a member that falls silent alone.
 
+use core::time::Duration;
+
 use super::machine::Failure;
 use super::observation::{Damping, Observation};
 use super::timing::STEADY_INTERVALS;
@@ -10,6 +12,16 @@ use crate::base::identity::NodeId;
 use crate::context::{Env, Members};
 use crate::model::membership::member::Record;
 use crate::model::membership::ownership::{FlapFields, Group};
+
+/// The intervals beyond `acceptable_pause` to which damping may extend a timeout. A pause widens the
+/// threshold too, so doubling that without a limit would count each pause twice.
+const MAX_DAMPED_INTERVALS: f64 = 7.0;
+
+/// The longest timeout that damping gives: 10.5 s by default.
+pub(super) fn max_damped_timeout(env: &Env) -> Duration {
+    let intervals = env.config.acceptable_pause + MAX_DAMPED_INTERVALS;
+    env.config.interval.mul_f64(intervals)
+}
 
 /// The permission to write a member's flap history: how often it went down and came back up.
 pub(crate) struct FlapKey(());
@@ -80,5 +92,6 @@ pub(super) fn damping(env: &Env, members: &Members, id: NodeId) -> Damping {
                 .saturating_sub(1),
             shared_doublings: record.recent_flaps().saturating_sub(1),
             until: record.since() + env.intervals(STEADY_INTERVALS),
+            max_timeout: max_damped_timeout(env),
         })
 }

@@ -20,7 +20,8 @@
 //!
 //! - A member is always suspected and pinged before it is found silent.
 //! - The thresholds always correspond to the current window.
-//! - Flap damping doubles the timeouts at most [`MAX_FLAP_DOUBLINGS`] times.
+//! - Flap damping doubles the timeouts at most [`MAX_FLAP_DOUBLINGS`] times, and never
+//!   beyond [`Damping::max_timeout`].
 
 mod statistics;
 
@@ -135,6 +136,8 @@ pub(super) struct Damping {
     pub(super) shared_doublings: u8,
     /// Silences that begin at or after this time are not affected.
     pub(super) until: Instant,
+    /// No timeout is extended beyond this.
+    pub(super) max_timeout: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -698,18 +701,21 @@ impl Observation {
     /// doubles the sum up to [`MAX_FLAP_DOUBLINGS`] times.
     fn crosses(&self, threshold: Duration) -> Instant {
         let silence = threshold.saturating_add(self.loss_tolerance);
-        self.silent_from + damped(silence, self.doublings())
+        self.silent_from + damped(silence, self.doublings(), self.damping.max_timeout)
     }
 
     /// The time by which this many doublings would delay the vote.
-    pub(super) fn damping_delay(&self, doublings: u8) -> Duration {
-        damped(self.thresholds.convict, doublings).saturating_sub(self.thresholds.convict)
+    pub(super) fn damping_delay(&self, doublings: u8, max_timeout: Duration) -> Duration {
+        let timeout = self.thresholds.convict;
+        damped(timeout, doublings, max_timeout).saturating_sub(timeout)
     }
 }
 
-fn damped(timeout: Duration, doublings: u8) -> Duration {
+/// A timeout after some doublings. The limit never shortens it.
+fn damped(timeout: Duration, doublings: u8, max: Duration) -> Duration {
     let factor = 1_u32.checked_shl(u32::from(doublings).min(MAX_FLAP_DOUBLINGS));
-    timeout.saturating_mul(factor.unwrap_or(1))
+    let doubled = timeout.saturating_mul(factor.unwrap_or(1));
+    doubled.min(max).max(timeout)
 }
 
 #[cfg(test)]

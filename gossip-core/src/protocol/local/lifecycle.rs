@@ -41,8 +41,8 @@ pub(crate) enum LeaveStep {
 }
 
 impl Local {
-    /// Starts the join. A node without seeds, and with none to come, declares itself up
-    /// immediately.
+    /// Starts the join. A node without seeds waits too, for the members of a cluster that it may
+    /// have belonged to before a restart. Only `bootstrap` lets it declare itself up immediately.
     pub(crate) fn begin_joining(
         &mut self,
         env: &Env,
@@ -53,16 +53,38 @@ impl Local {
         debug_assert_eq!(self.standing, Standing::Joining);
         if env.config.seeds.is_empty() && !env.config.seeds_to_come {
             self.joining.cause = JoinCause::NoSeeds;
+        }
+        let at = env.in_intervals(JOIN_IDLE_INTERVALS);
+        effects.timers.set(Timer::Announce, Some(at));
+        self.joining.latest = env.in_intervals(MAX_JOIN_INTERVALS);
+        if env.config.bootstrap {
+            self.start_alone(env, members, clocks, effects);
+        }
+    }
+
+    /// Ends the join of a node that has nobody to contact, and that nobody has contacted.
+    pub(crate) fn start_alone(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+    ) {
+        if self.joining.cause == JoinCause::NoSeeds {
             self.announce(env, members, clocks, effects);
-        } else {
-            let at = env.in_intervals(JOIN_IDLE_INTERVALS);
-            effects.timers.set(Timer::Announce, Some(at));
-            self.joining.latest = env.in_intervals(MAX_JOIN_INTERVALS);
+        }
+    }
+
+    /// Records that a node which started without seeds now has somebody to contact.
+    pub(crate) fn expect_answer(&mut self) {
+        if self.standing == Standing::Joining && self.joining.cause == JoinCause::NoSeeds {
+            self.joining.cause = JoinCause::NoAnswer;
         }
     }
 
     /// Records that another node of this cluster has responded.
     pub(crate) fn on_answer(&mut self) {
+        self.expect_answer();
         if self.joining.cause == JoinCause::NoAnswer {
             self.joining.cause = JoinCause::Incomplete;
         }

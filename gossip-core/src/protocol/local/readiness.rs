@@ -1,11 +1,13 @@
 //! Whether this node has found its cluster or may start one, and whether it is ready to serve
 //! (rules N3b, U1a).
 
+use alloc::vec::Vec;
 use core::fmt;
 use core::net::SocketAddr;
 
 use super::machine::Local;
 use super::standing::Standing;
+use crate::api::seed::SeedList;
 #[cfg(feature = "std")]
 use crate::base::time::Instant;
 use crate::context::{Env, Members};
@@ -83,42 +85,26 @@ pub(crate) enum MapSync {
     Forced,
 }
 
-/// The seed that is listed first.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum FirstSeed {
-    /// The first of `Config::seeds`.
-    #[default]
-    Configured,
-    /// A name without an address.
-    Unresolved,
-    Resolved(SocketAddr),
-}
-
 /// The state that readiness needs beyond the lifecycle state, the member table and the map.
 #[derive(Debug, Default)]
 pub(super) struct Tracker {
     was_ready: bool,
     /// Whether an exchange has shown that this node knows all members that a peer knows.
     has_peer_table: bool,
-    first_seed: FirstSeed,
-    /// A seed address that leads back to this node, although the node advertises another one.
-    alias: Option<SocketAddr>,
+    /// Whether the latest seed list had names.
+    has_names: bool,
+    /// Whether one of those has no address.
+    has_unresolved_name: bool,
+    /// The seed addresses that lead back to this node, although it advertises another one.
+    aliases: Vec<SocketAddr>,
     /// When the seeds that were set last have had as long to answer as those at a start.
     #[cfg(feature = "std")]
     answer_deadline: Option<Instant>,
 }
 
 impl Tracker {
-    fn first_seed(&self, env: &Env) -> Option<SocketAddr> {
-        match self.first_seed {
-            FirstSeed::Configured => env.config.seeds.first().copied(),
-            FirstSeed::Unresolved => None,
-            FirstSeed::Resolved(address) => Some(address),
-        }
-    }
-
     fn is_own(&self, env: &Env, seed: SocketAddr) -> bool {
-        is_same(seed, env.address) || Some(seed) == self.alias
+        is_same(seed, env.address) || self.aliases.contains(&seed)
     }
 
     /// Whether this node has learned a peer's member table, or needs none.
@@ -126,12 +112,21 @@ impl Tracker {
         self.has_peer_table || self.may_start_cluster(env)
     }
 
+    /// Why a node that may not start a cluster knows no other member.
+    fn why_alone(&self, env: &Env) -> Readiness {
+        match env.config.seeds.is_empty() {
+            true => Readiness::SeedsUnresolved,
+            false => Readiness::NoSeedAnswered,
+        }
+    }
+
+    /// Whether the node may be ready without a peer: it has `bootstrap`, or no seed but itself.
     fn may_start_cluster(&self, env: &Env) -> bool {
         let config = &env.config;
-        let is_own = |seed| self.is_own(env, seed);
-        config.bootstrap
-            || (config.seeds.is_empty() && !config.seeds_to_come)
-            || self.first_seed(env).is_some_and(is_own)
+        let expects_seeds =
+            self.has_unresolved_name || (config.seeds.is_empty() && config.seeds_to_come);
+        let has_other_seed = config.seeds.iter().any(|seed| !self.is_own(env, *seed));
+        config.bootstrap || !(expects_seeds || has_other_seed)
     }
 }
 
@@ -157,12 +152,7 @@ impl Local {
             _ if self.readiness.was_ready || map == MapSync::Forced => Readiness::Ready,
             Standing::Joining if awaits_members(env, members) => Readiness::AwaitingMembers,
             _ if !self.has_joined() => Readiness::Joining,
-            _ if is_alone && !self.readiness.knows_cluster(env) => {
-                match env.config.seeds.is_empty() {
-                    true => Readiness::SeedsUnresolved,
-                    false => Readiness::NoSeedAnswered,
-                }
-            }
+            _ if is_alone && !self.readiness.knows_cluster(env) => self.readiness.why_alone(env),
             _ if map == MapSync::Pending => Readiness::Syncing,
             _ => Readiness::Ready,
         }
@@ -178,10 +168,8 @@ impl Local {
             Readiness::Joining
         } else if tracker.may_start_cluster(env) {
             Readiness::Ready
-        } else if seeds.is_empty() {
-            Readiness::SeedsUnresolved
         } else {
-            Readiness::NoSeedAnswered
+            tracker.why_alone(env)
         }
     }
 
@@ -192,15 +180,26 @@ impl Local {
     }
 
     /// Latches readiness, so that the failure of other members does not take this node out of
-    /// service.
-    pub(crate) fn review_readiness(&mut self, env: &Env, members: &Members, map: MapSync) {
-        self.readiness.was_ready |= self.readiness(env, members, map).is_ready();
+    /// service. Returns whether it has become ready for the first time.
+    pub(crate) fn review_readiness(&mut self, env: &Env, members: &Members, map: MapSync) -> bool {
+        let is_first = !self.readiness.was_ready && self.readiness(env, members, map).is_ready();
+        self.readiness.was_ready |= is_first;
+        is_first
+    }
+
+    /// Whether this node has been ready at any time.
+    pub(crate) const fn was_ready(&self) -> bool {
+        self.readiness.was_ready
+    }
+
+    /// Whether this node has learned a peer's member table, or needs none.
+    pub(crate) fn knows_cluster(&self, env: &Env) -> bool {
+        self.readiness.was_ready || self.readiness.knows_cluster(env)
     }
 
     /// Whether this node has learned which members its cluster has. Every ready node has.
     pub(crate) fn has_learned(&self, env: &Env) -> bool {
-        self.standing == Standing::Up
-            && (self.readiness.was_ready || self.readiness.knows_cluster(env))
+        self.standing == Standing::Up && self.knows_cluster(env)
     }
 
     /// Whether an exchange has shown that this node knows all members that a peer knows.
@@ -213,40 +212,32 @@ impl Local {
         self.readiness.has_peer_table = true;
     }
 
-    /// Records the addresses of the first listed seed.
-    ///
-    /// DNS rotates its answers, so the lowest address stands for the name: nodes that share a name
-    /// then agree on one of them. This node's address family is preferred, because the A and AAAA
-    /// records of a name usually belong to the same hosts.
-    pub(crate) fn set_first_seed(&mut self, env: &Env, addresses: &[SocketAddr]) {
-        let rank = |seed: &SocketAddr| (seed.is_ipv4() != env.address.is_ipv4(), *seed);
-        let lowest = addresses.iter().copied().min_by_key(rank);
-        self.readiness.first_seed = lowest.map_or(FirstSeed::Unresolved, FirstSeed::Resolved);
+    /// Records the names of a seed list. Returns whether it withdraws all names of the last one.
+    pub(crate) fn on_seed_list(&mut self, list: &SeedList) -> bool {
+        let had_names = self.readiness.has_names;
+        self.readiness.has_names = !list.names().is_empty();
+        self.readiness.has_unresolved_name = !list.is_resolved();
+        had_names && !self.readiness.has_names
     }
 
-    /// Makes the first of `Config::seeds` the first listed seed again. Returns whether a seed list
-    /// had set another one.
-    pub(crate) fn clear_first_seed(&mut self) -> bool {
-        core::mem::take(&mut self.readiness.first_seed) != FirstSeed::Configured
-    }
-
-    /// Handles a datagram that this node sent and that has come back from `from`: records whether
-    /// the first seed is this node itself.
+    /// Handles a datagram that this node sent and that has come back from `from`: records which
+    /// seed is this node itself.
     pub(crate) fn on_own_datagram(&mut self, env: &Env, from: SocketAddr) {
-        let Some(seed) = self.readiness.first_seed(env) else {
-            return;
-        };
-        // A datagram to 127.0.1.1, which Debian assigns to the host name, comes from 127.0.0.1.
-        let is_other_loopback = seed.ip().is_loopback()
-            && from.ip().is_loopback()
-            && seed.port() == from.port()
-            && !env.config.seeds.contains(&from);
+        let seeds = &env.config.seeds;
+        self.readiness.aliases.retain(|it| seeds.contains(it));
         // The source may be a third address, such as the primary address of the interface. That
         // identifies the seed only if no other one is contacted.
-        let mut seeds = env.config.seeds.iter();
-        let is_only_seed = seeds.all(|other| *other == seed || *other == env.address);
-        if is_same(seed, from) || is_other_loopback || is_only_seed {
-            self.readiness.alias = Some(seed);
+        let is_only_seed = seeds.iter().filter(|it| **it != env.address).count() == 1;
+        for seed in seeds {
+            // A datagram to 127.0.1.1, which Debian assigns to the host name, comes from 127.0.0.1.
+            let is_other_loopback = seed.ip().is_loopback()
+                && from.ip().is_loopback()
+                && seed.port() == from.port()
+                && !seeds.contains(&from);
+            let is_alias = is_same(*seed, from) || is_other_loopback || is_only_seed;
+            if is_alias && !self.readiness.is_own(env, *seed) {
+                self.readiness.aliases.push(*seed);
+            }
         }
     }
 }

@@ -14,7 +14,7 @@ use serde::ser::{Serialize, Serializer};
 
 use super::raw::Raw;
 use super::units::{format_duration, parse_duration, parse_size};
-use crate::api::config::{AddressRange, Admission, Config, Dissemination, Mode, PhiModel};
+use crate::api::config::{AddressRange, Admission, Dissemination, Mode, PhiModel, Preset};
 use crate::base::identity::Name;
 use crate::base::key_value::{Key, Value};
 use crate::serde_repr::{Hex, from_hex};
@@ -387,37 +387,6 @@ impl Form<Vec<crate::SecretKey>> for Secrets {
     }
 }
 
-/// The set of defaults that a configuration starts from.
-#[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
-pub enum Preset {
-    /// [`Config::lan`].
-    #[default]
-    Lan,
-    /// [`Config::wan`].
-    Wan,
-    /// [`Config::local`].
-    Local,
-    /// [`Config::low_traffic`].
-    LowTraffic,
-    /// [`Config::tolerant`].
-    Tolerant,
-}
-
-impl Preset {
-    /// The preset's settings.
-    #[must_use]
-    pub const fn config(self) -> Config {
-        match self {
-            Self::Lan => Config::lan(),
-            Self::Wan => Config::wan(),
-            Self::Local => Config::local(),
-            Self::LowTraffic => Config::low_traffic(),
-            Self::Tolerant => Config::tolerant(),
-        }
-    }
-}
-
 macro_rules! choices {
     ($type:ty: $($variant:ident = $name:literal),*) => {
         impl Form<$type> for Plain {
@@ -438,7 +407,7 @@ macro_rules! choices {
     };
 }
 
-choices!(Preset: Lan = "lan", Wan = "wan", Local = "local", LowTraffic = "low_traffic", Tolerant = "tolerant");
+choices!(Preset: Lan = "lan", Wan = "wan", Local = "local", LowTraffic = "low_traffic");
 choices!(Mode: Push = "push", Pull = "pull", PushPull = "push_pull");
 choices!(Dissemination: Eager = "eager", Periodic = "periodic");
 choices!(PhiModel: StudentT = "student_t", Normal = "normal", Exponential = "exponential");

@@ -15,7 +15,6 @@ mod tests;
 mod transport;
 mod units;
 
-pub use form::Preset;
 pub use node::ProtocolTable;
 #[cfg(feature = "std")]
 pub use transport::deserialize_size;

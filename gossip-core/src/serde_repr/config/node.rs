@@ -11,8 +11,9 @@ use serde::ser::{Serialize, Serializer};
 
 #[cfg(feature = "encryption")]
 use super::form::Secrets;
-use super::form::{Form, List, Plain, Preset, Size, Timeout, unknown};
+use super::form::{Form, List, Plain, Size, Timeout, unknown};
 use super::table::{Fields, Table, read_table, read_value, write_table};
+use crate::api::config::Preset;
 use crate::api::config::{Admission, Config, Dissemination, Mode, PhiModel};
 use crate::base::identity::Name;
 use crate::base::key_value::{Key, Value};
@@ -277,7 +278,7 @@ impl Serialize for Config {
 /// # Ok::<(), serde_json::Error>(())
 /// ```
 ///
-/// - A missing field has the value of `preset`: `lan` (the default), `tolerant`, `wan`, `local` or
+/// - A missing field has the value of `preset`: `lan` (the default), `wan`, `local` or
 ///   `low_traffic`. A missing `phi_suspect` is at most `phi_convict`, and a missing
 ///   `forget_after` at least `gc_grace`.
 /// - Durations need a unit: `"500ms"`, `"1m 30s"`, `"10d"`. Sizes may have one: `1400`, `"10 kB"`,

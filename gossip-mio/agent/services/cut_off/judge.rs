@@ -10,7 +10,6 @@ use gossip_mio::gossip_core::{Member, MemberSnapshot, Node, Readiness, Status};
 use serde::{Deserialize, Serialize};
 
 use super::losses::{Filter, Losses, LostSet};
-use crate::output::map::is_synced;
 
 /// The gossip intervals in which peers find an agent that has restarted or reconnected.
 const CONTACT_INTERVALS: u32 = 3;
@@ -166,7 +165,7 @@ impl Judge {
         Facts {
             now,
             readiness: node.readiness(),
-            is_synced: is_synced(node),
+            is_synced: node.is_map_synced(),
             has_keys: metrics.map_keys > 0,
             expects_peers: false,
             has_met_peer: others().any(has_log),

@@ -249,6 +249,7 @@ fn flapping_doubles_timeouts_temporarily() {
     let plain = silence(&observation);
     let until = at(100.0);
     let damping = Damping {
+        max_timeout: Duration::MAX,
         doublings: 2,
         shared_doublings: 2,
         until,
@@ -261,8 +262,17 @@ fn flapping_doubles_timeouts_temporarily() {
         doublings: 40,
         shared_doublings: 40,
         until: at(1000.0),
+        ..damping
     });
     assert_eq!(silence(&observation), plain.saturating_mul(4), "bounded");
+    for (max_timeout, expected) in [(plain + SECOND, plain + SECOND), (SECOND, plain)] {
+        observation.damp(Damping {
+            until: at(1000.0),
+            max_timeout,
+            ..damping
+        });
+        assert_eq!(silence(&observation), expected);
+    }
 }
 
 #[test]

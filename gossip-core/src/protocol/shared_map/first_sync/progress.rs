@@ -82,8 +82,8 @@ pub(crate) struct FirstSync {
     should_request: bool,
     /// Whether the application has declared the map synced.
     is_forced: bool,
-    /// Once the sync has ended, whether that made the node ready.
-    was_ready: Option<bool>,
+    /// Whether the last end of the sync made the node ready.
+    was_ready: bool,
     /// The absent members that have been reported, in id order.
     missing: Vec<NodeId>,
     /// When the first of them was reported.
@@ -356,9 +356,8 @@ impl FirstSync {
     fn dependencies(&self, env: &Env, members: &Members, map: &Map) -> Vec<Dependency> {
         let holders = self.evidence.holders(map);
         // A member that started later must not take a ready node out of service by dying.
-        let has_served_before = |holder: Origin| {
-            self.was_ready == Some(true) && env.incarnation_start < holder.generation
-        };
+        let has_served_before =
+            |holder: Origin| self.was_ready && env.incarnation_start < holder.generation;
         let witnesses = (self.witnesses.lacked(map)).map(|it| match has_served_before(it.holder) {
             true => (it.holder, Reason::Differs),
             false => (it.holder, Reason::HeldKeys),
@@ -426,9 +425,7 @@ impl FirstSync {
         if !self.needs_evidence() {
             self.evidence = Evidence::default();
         }
-        if self.was_ready.replace(members.is_learned).is_none() {
-            effects.emit(Event::MapSynced);
-        }
+        self.was_ready = members.is_learned;
     }
 }
 
