@@ -175,7 +175,8 @@ impl Builder {
     /// Opens the transport and creates the node. It begins to join once its [`EventLoop`] runs.
     ///
     /// # Errors
-    /// [`SpawnError`] gives the cause and the remedy. Nothing is left open.
+    /// [`SpawnError`] gives the cause and the remedy. Nothing is left open. Off loopback, a built-in
+    /// transport [needs a key or TLS](Config::check_protection).
     pub fn start(self) -> Result<(Handle, Events, EventLoop), SpawnError> {
         let mut config = self.config;
         config.seeds()?;
@@ -195,6 +196,7 @@ impl Builder {
             Endpoint::Socket(socket) => {
                 // The application has chosen the size, possibly with privileges that it has dropped.
                 config.receive_buffer = 0;
+                config.bind = socket.local_addr().map_err(SpawnError::System)?;
                 open_builtin(&config, Some(socket), tls.clone(), reactor)?
             }
             Endpoint::Custom(transport) => {
@@ -265,9 +267,12 @@ fn open_builtin(
         let remedy = "call Builder::reactor or Builder::transport";
         SpawnError::Transport(format!("the node has no way to send and receive: {remedy}"))
     })?;
+    config.check_protection()?;
     let sockets = builtin::bind(config, socket)?;
     let local = sockets.local_addr().map_err(SpawnError::System)?;
     let placement = placement::choose(config, local, sockets.is_ipv6_only())?;
+    // Only now is the address of an advertised interface or host name known.
+    placement.config.check_protection()?;
     // The node refuses an unspecified address itself, with a better remedy.
     if let (Some(tls), Some(advertised)) = (&tls, placement.config.advertise)
         && !advertised.ip().is_unspecified()

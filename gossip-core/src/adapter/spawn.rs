@@ -7,7 +7,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use std::io::{self, ErrorKind};
 
-use super::advertise::AdvertiseError;
+use super::advertise::{AdvertiseError, AdvertisedHost};
 use super::tls::TlsFiles;
 use super::transport::TransportKind;
 use crate::adapter::stream_limits::StreamLimits;
@@ -23,7 +23,8 @@ use crate::node::Node;
 ///
 /// Most programs set only [`seeds`](Self#structfield.seeds), `node.cluster`, `node.keys` and a
 /// [few other protocol settings](crate::Config). Behind a NAT, also set
-/// [`advertise`](Self#structfield.advertise).
+/// [`advertise`](Self#structfield.advertise). Off loopback, a node
+/// [needs a key or TLS](Self::check_protection).
 ///
 /// With the `serde` feature, they can be part of an application's settings file. The `Deserialize`
 /// implementation describes the format.
@@ -70,6 +71,17 @@ pub struct Config {
     /// The files for mutual TLS, which needs [`TransportKind::Tcp`] and the adapter's `tls`
     /// feature. Default `None`.
     pub tls: Option<TlsFiles>,
+    /// Whether the node may start off loopback although it accepts plaintext. Any host that reaches
+    /// its port can then read and change the cluster's data. Default `false`.
+    ///
+    /// It only permits: keys and TLS apply as usual. A node with keys needs it while its encryption
+    /// level is below `Require`.
+    #[doc(alias = "insecure")]
+    pub allow_plaintext: bool,
+    /// Whether the node may start off loopback with TLS, but with no key, no cluster name and no
+    /// [`TlsFiles::name`]. It then merges with any such cluster whose certificates come from the
+    /// same CA. Set it for a running cluster, which cannot be renamed. Default `false`.
+    pub allow_unnamed_cluster: bool,
     /// The size to request for the UDP receive buffer (`SO_RCVBUF`), in bytes. The system may grant
     /// less, and `Handle::transport_stats` reports the result. Default 4 MiB. With 0, or with a
     /// socket that the application has bound, the size is left as it is.
@@ -97,6 +109,8 @@ impl Config {
             transport: TransportKind::Udp,
             streams: StreamLimits::default(),
             tls: None,
+            allow_plaintext: false,
+            allow_unnamed_cluster: false,
             receive_buffer: 4 << 20,
             udp_offload: true,
         }
@@ -110,6 +124,47 @@ impl Config {
         let seeds = node.seeds.len().saturating_add(self.seeds.len());
         node.seeds.resize(seeds, self.bind);
         node.warnings()
+    }
+
+    /// Checks that strangers cannot join a node with these settings. An adapter does so before it
+    /// opens a built-in transport. Custom transports are not checked.
+    ///
+    /// A node that binds or advertises an address other than loopback needs one of these:
+    ///
+    /// - a key in `node.keys`, with the default encryption level, `Require`;
+    /// - [`tls`](Self#structfield.tls), with `node.cluster` or [`TlsFiles::name`];
+    /// - [`allow_plaintext`](Self#structfield.allow_plaintext), or with TLS,
+    ///   [`allow_unnamed_cluster`](Self#structfield.allow_unnamed_cluster).
+    ///
+    /// This does no I/O. If `advertise_host` is a name, the adapter checks its address at the start.
+    ///
+    /// # Errors
+    /// [`SpawnError::Unprotected`] or [`SpawnError::UnnamedCluster`].
+    pub fn check_protection(&self) -> Result<(), SpawnError> {
+        let Some(address) = self.exposed_address() else {
+            return Ok(());
+        };
+        #[cfg(feature = "encryption")]
+        if !self.node.keys.is_empty() && self.node.encryption == crate::Encryption::Require {
+            return Ok(());
+        }
+        match &self.tls {
+            None if self.allow_plaintext => Ok(()),
+            None => Err(SpawnError::Unprotected { address }),
+            Some(tls) if tls.name.is_some() || !self.node.cluster.is_empty() => Ok(()),
+            Some(_) if self.allow_unnamed_cluster => Ok(()),
+            Some(_) => Err(SpawnError::UnnamedCluster),
+        }
+    }
+
+    /// The bound or else the advertised address, if it is not a loopback address.
+    fn exposed_address(&self) -> Option<SocketAddr> {
+        let advertised = self.advertise.or_else(|| {
+            let AdvertisedHost { host, port, .. } = self.advertise_host.as_ref()?.parse().ok()?;
+            Some(SocketAddr::new(host.parse().ok()?, port))
+        });
+        let mut addresses = core::iter::once(self.bind).chain(advertised);
+        addresses.find(|address| !address.ip().to_canonical().is_loopback())
     }
 
     /// All seeds, including those in `node.seeds`.
@@ -212,6 +267,19 @@ pub enum SpawnError {
     /// The TLS settings or files cannot be used.
     #[error(transparent)]
     Tls(#[from] super::tls::TlsError),
+    /// The node would accept plaintext off loopback. See [`Config::check_protection`].
+    #[error(
+        "any host that reaches {address} could read and change the cluster's data: set `node.keys` (with encryption required) or `tls`, or set `allow_plaintext` on a trusted network"
+    )]
+    Unprotected {
+        /// The bound or advertised address.
+        address: SocketAddr,
+    },
+    /// The node has TLS, but nothing that tells its cluster from another with the same CA.
+    #[error(
+        "this cluster would merge with any other that uses the same CA: set `node.cluster` or `tls.name`, or set `allow_unnamed_cluster` if it already runs without a name"
+    )]
+    UnnamedCluster,
 }
 
 fn bind_message(address: &SocketAddr, source: &io::Error) -> String {
@@ -243,6 +311,69 @@ mod tests {
         let more = ["two.example:1".into(), "three.example:1".into()];
         config.seeds.extend(more);
         assert_eq!(config.warnings(), []);
+    }
+
+    #[test]
+    fn plaintext_needs_permission_off_loopback() {
+        for (bind, advertise, host, exposed) in [
+            ("127.0.0.1:1", None, None, None),
+            ("[::1]:1", Some("127.0.0.2:2"), None, None),
+            ("[::ffff:127.0.0.1]:1", None, Some("127.0.0.2"), None),
+            ("0.0.0.0:1", Some("127.0.0.1:2"), None, Some("0.0.0.0:1")),
+            ("[::]:1", None, None, Some("[::]:1")),
+            ("10.0.0.1:1", None, None, Some("10.0.0.1:1")),
+            ("127.0.0.1:1", Some("10.0.0.1:2"), None, Some("10.0.0.1:2")),
+            ("127.0.0.1:1", None, Some("10.0.0.1:2"), Some("10.0.0.1:2")),
+        ] {
+            let mut config = Config::new("a", bind.parse().unwrap());
+            config.node.cluster = "named".into();
+            config.allow_unnamed_cluster = true;
+            config.advertise = advertise.map(|it| it.parse().unwrap());
+            config.advertise_host = host.map(String::from);
+            let refused = match config.check_protection() {
+                Ok(()) => None,
+                Err(SpawnError::Unprotected { address }) => Some(address.to_string()),
+                Err(other) => panic!("{other}"),
+            };
+            assert_eq!(refused.as_deref(), exposed, "{bind}");
+            config.allow_plaintext = true;
+            config.check_protection().unwrap();
+        }
+    }
+
+    #[cfg(feature = "encryption")]
+    #[test]
+    fn a_key_protects_only_a_node_that_drops_plaintext() {
+        use crate::Encryption::{Accept, Prefer, Require};
+
+        let mut config = Config::new("a", "0.0.0.0:1".parse().unwrap());
+        config.node.keys = vec![[1; 32].into()];
+        for (level, is_protected) in [(Accept, false), (Prefer, false), (Require, true)] {
+            config.node.encryption = level;
+            assert_eq!(config.check_protection().is_ok(), is_protected, "{level:?}");
+        }
+        config.tls = Some(TlsFiles::new("ca", "cert", "key"));
+        config.check_protection().unwrap();
+    }
+
+    #[test]
+    fn tls_needs_a_name_off_loopback() {
+        let mut unnamed = Config::new("a", "0.0.0.0:1".parse().unwrap());
+        unnamed.tls = Some(TlsFiles::new("ca", "cert", "key"));
+        unnamed.allow_plaintext = true;
+        let refusal = unnamed.check_protection();
+        assert!(matches!(refusal, Err(SpawnError::UnnamedCluster)));
+        let remedies: [fn(&mut Config); 4] = [
+            |config| config.node.cluster = "orders".into(),
+            |config| config.tls.as_mut().unwrap().name = Some("orders.example".into()),
+            |config| config.allow_unnamed_cluster = true,
+            |config| config.bind = "127.0.0.1:1".parse().unwrap(),
+        ];
+        for remedy in remedies {
+            let mut config = unnamed.clone();
+            remedy(&mut config);
+            config.check_protection().unwrap();
+        }
     }
 
     #[test]

@@ -31,6 +31,8 @@ struct AdapterTable {
     transport: Option<TransportKind>,
     streams: StreamsTable,
     tls: Option<TlsTable>,
+    allow_plaintext: Option<bool>,
+    allow_unnamed_cluster: Option<bool>,
     receive_buffer: Option<usize>,
     udp_offload: Option<bool>,
     node: NodeTable,
@@ -48,6 +50,8 @@ impl Table for AdapterTable {
                 "transport",
                 "streams",
                 "tls",
+                "allow_plaintext",
+                "allow_unnamed_cluster",
                 "receive_buffer",
                 "udp_offload",
                 "protocol",
@@ -72,6 +76,12 @@ impl Table for AdapterTable {
             }
             "transport" => read_value::<Plain, _, _>(&mut self.transport, key, None, from),
             "tls" => read_table(self.tls.get_or_insert_default(), from),
+            "allow_plaintext" => {
+                read_value::<Plain, _, _>(&mut self.allow_plaintext, key, None, from)
+            }
+            "allow_unnamed_cluster" => {
+                read_value::<Plain, _, _>(&mut self.allow_unnamed_cluster, key, None, from)
+            }
             "streams" => read_table(&mut self.streams, from),
             "receive_buffer" => {
                 read_value::<Bytes, _, _>(&mut self.receive_buffer, key, None, from)
@@ -98,6 +108,8 @@ impl Serialize for Config {
             transport,
             streams,
             tls,
+            allow_plaintext,
+            allow_unnamed_cluster,
             receive_buffer,
             udp_offload,
         } = self;
@@ -111,6 +123,8 @@ impl Serialize for Config {
             ("seeds", List::write(&seeds)),
             ("resolve_every", Plain::write(resolve_every)),
             ("transport", Plain::write(transport)),
+            ("allow_plaintext", Plain::write(allow_plaintext)),
+            ("allow_unnamed_cluster", Plain::write(allow_unnamed_cluster)),
             ("receive_buffer", Bytes::write(receive_buffer)),
             ("udp_offload", Plain::write(udp_offload)),
         ];
@@ -149,6 +163,7 @@ impl Serialize for Config {
 ///
 /// Only `name` is required, and `bind` defaults to `127.0.0.1:7946`. The `protocol` table is the
 /// same as the agent's. Its keys are also accepted at the top level, for sources without nesting.
+/// If `allow_unnamed_cluster` is missing, an explicit `cluster = ""` sets it.
 /// The `Deserialize` implementation of [the core's `Config`](crate::Config) describes the values.
 impl<'de> Deserialize<'de> for Config {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
@@ -158,6 +173,7 @@ impl<'de> Deserialize<'de> for Config {
             D::Error::custom("missing field `name`: give the node a unique name, like \"web-1\"")
         })?;
         let defaults = Self::new(name, DEFAULT_BIND);
+        let states_empty_name = table.node.states_empty_cluster();
         Ok(Self {
             node: table.node.into_config()?,
             name: defaults.name,
@@ -169,6 +185,8 @@ impl<'de> Deserialize<'de> for Config {
             transport: table.transport.unwrap_or(defaults.transport),
             streams: table.streams.into_limits(),
             tls: table.tls.map(TlsTable::into_files).transpose()?,
+            allow_plaintext: table.allow_plaintext.unwrap_or(defaults.allow_plaintext),
+            allow_unnamed_cluster: table.allow_unnamed_cluster.unwrap_or(states_empty_name),
             receive_buffer: table.receive_buffer.unwrap_or(defaults.receive_buffer),
             udp_offload: table.udp_offload.unwrap_or(defaults.udp_offload),
         })

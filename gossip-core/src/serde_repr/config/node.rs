@@ -226,6 +226,14 @@ fn encryption_fields(_: &Config) -> Fields {
     Vec::new()
 }
 
+#[cfg(feature = "std")]
+impl NodeTable {
+    /// Whether the source has set `cluster` to the empty name, rather than omitted it.
+    pub(super) fn states_empty_cluster(&self) -> bool {
+        self.cluster.as_deref() == Some("")
+    }
+}
+
 impl ProtocolTable {
     /// Overrides the fields of `config`. A field that is not set moves as far as the field that
     /// bounds it requires.
