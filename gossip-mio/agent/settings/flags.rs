@@ -58,8 +58,8 @@ pub(crate) struct Flags {
     #[arg(long = "seed", env = "GOSSIP_SEED", value_delimiter = ',', value_name = "HOST[:PORT]", value_parser = parse::item(str::parse::<String>))]
     seeds: Vec<String>,
 
-    /// Let this node start a cluster if no seed answers. Otherwise it is not ready until it finds a
-    /// member, unless it is the first listed seed
+    /// Let this node start a cluster if no seed answers. Otherwise a node with a seed other than
+    /// itself is not ready until it finds a member
     #[arg(long, env = "GOSSIP_BOOTSTRAP", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
     bootstrap: Option<bool>,
 
@@ -73,9 +73,18 @@ pub(crate) struct Flags {
     attributes: Vec<(Key, Value)>,
 
     /// Persist attributes, the shared map and member addresses in this directory, so that they
-    /// survive a full cluster restart
+    /// survive a full cluster restart. An agent needs this, --in-memory or --dev
     #[arg(long, env = "GOSSIP_STATE", value_name = "DIR")]
     state: Option<PathBuf>,
+
+    /// Allow running without --state. The map is then lost when all members stop
+    #[arg(long, env = "GOSSIP_IN_MEMORY", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
+    in_memory: Option<bool>,
+
+    /// Run a trial: on loopback only, in memory unless --state is set, and with values in the log
+    /// and on HTTP
+    #[arg(long, env = "GOSSIP_DEV", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
+    dev: Option<bool>,
 
     /// This node's datacenter. Most gossip stays within a datacenter
     #[arg(long, env = "GOSSIP_DATACENTER", value_name = "NAME", value_parser = Name::new)]
@@ -239,6 +248,8 @@ impl Flags {
         all.expect = flags.expect.unwrap_or(all.expect);
         all.attributes.extend(flags.attributes);
         all.state_dir = flags.state.or(all.state_dir);
+        all.in_memory = flags.in_memory.unwrap_or(all.in_memory);
+        all.dev = flags.dev.unwrap_or(all.dev);
         replace(&mut all.seeds, flags.seeds);
         let ranges = flags.ranges.into_iter().map(Range).collect();
         replace(&mut all.admit.ranges, ranges);

@@ -76,6 +76,8 @@ pub(crate) struct Settings {
     /// The directory for persistent state.
     #[serde(serialize_with = "text::serialize_path")]
     state_dir: Option<PathBuf>,
+    in_memory: bool,
+    dev: bool,
     admit: Admit,
     encryption: Keys,
     tls: TlsSettings,
@@ -169,7 +171,8 @@ impl Default for Control {
 struct Log {
     format: Format,
     level: Level,
-    redact: bool,
+    /// `None` if it is not set, and [`Settings::redacts_log`] decides.
+    redact: Option<bool>,
 }
 
 impl Default for Log {
@@ -177,7 +180,7 @@ impl Default for Log {
         Self {
             format: Format::Text,
             level: Level::default(),
-            redact: false,
+            redact: None,
         }
     }
 }
@@ -227,6 +230,8 @@ impl Default for Settings {
             expect: config.expect,
             attributes: BTreeMap::new(),
             state_dir: None,
+            in_memory: false,
+            dev: false,
             admit: Admit::default(),
             encryption: Keys::default(),
             tls: TlsSettings::default(),
@@ -265,6 +270,7 @@ impl Settings {
         let mut settings = self.clone();
         settings.transport = Some(self.transport());
         settings.encryption.level = Some(self.encryption.level());
+        settings.log.redact = Some(self.redacts_log());
         settings
     }
 
@@ -287,6 +293,11 @@ impl Settings {
         })
     }
 
+    /// Whether this is a trial on loopback, which may show values in the log and on HTTP.
+    pub(crate) fn is_dev(&self) -> bool {
+        self.dev
+    }
+
     pub(crate) fn format(&self) -> Format {
         self.log.format
     }
@@ -296,7 +307,7 @@ impl Settings {
     }
 
     pub(crate) fn redacts_log(&self) -> bool {
-        self.log.redact
+        self.log.redact.unwrap_or(!self.is_dev())
     }
 
     pub(crate) fn attributes(&self) -> &BTreeMap<Key, Value> {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 pub(crate) use crate::harness::Agent;
-use crate::harness::GOSSIP;
+use crate::harness::{GOSSIP, permit};
 
 pub(crate) const LIMIT: Duration = Duration::from_secs(40);
 
@@ -21,6 +21,7 @@ pub(crate) fn gossip(arguments: &[&str]) -> Command {
     command.args(arguments);
     command.env("GOSSIP_SOCKET", new_socket());
     command.env("GOSSIP_CLUSTER", cluster());
+    permit(&mut command);
     command
 }
 

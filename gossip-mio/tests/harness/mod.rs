@@ -27,6 +27,16 @@ pub(crate) const GOSSIP: &str = env!("CARGO_BIN_EXE_gossip");
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Lets an agent run without a store, and log its values. A test of one of these defaults sets or
+/// removes the variable on its command.
+pub(crate) fn permit(command: &mut Command) {
+    for (name, value) in [("GOSSIP_IN_MEMORY", "true"), ("GOSSIP_LOG_REDACT", "false")] {
+        if !command.get_envs().any(|(set, _)| set == name) {
+            command.env(name, value);
+        }
+    }
+}
+
 /// Polls until a condition holds.
 #[track_caller]
 pub(crate) fn until(what: &str, holds: impl FnMut() -> bool) {
@@ -78,6 +88,7 @@ impl Agent {
     /// Runs a command line that selects JSON output and `socket`, and waits for the agent to start.
     #[track_caller]
     pub(crate) fn launch(mut command: Command, socket: PathBuf) -> Self {
+        permit(&mut command);
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
         let mut agent = Self {
