@@ -15,10 +15,6 @@ use crate::base::protocol;
 /// explanation.
 const MISSED_INTERVALS: u32 = 8;
 
-/// A monitored member counts as answering pings if it was heard from within this many gossip
-/// intervals.
-const ANSWERING_INTERVALS: u32 = 3;
-
 /// The maximum time that is counted between two samples. A longer gap means that this process was
 /// paused.
 const MAX_STEP: Duration = Duration::from_secs(2);
@@ -26,33 +22,42 @@ const MAX_STEP: Duration = Duration::from_secs(2);
 /// The latest heartbeat counter of each neighbour.
 type Counters = Vec<(NodeId, Option<u64>)>;
 
-/// The latest heartbeat counters of the monitored members that are up. `None` if none of them
-/// answers, or if this node is not up.
-pub(super) fn sample(node: &Node, interval: Duration) -> Option<Counters> {
+/// The monitored members that are up.
+#[derive(Debug)]
+pub(super) struct Sample {
+    counters: Counters,
+    /// The time since any of them was last heard from.
+    silence: Duration,
+}
+
+/// `None` if no monitored member is up, or if this node is not up.
+pub(super) fn sample(node: &Node) -> Option<Sample> {
     let neighbours = node.observers(node.id());
     let neighbours = neighbours.iter().filter_map(|id| node.member(*id));
     let neighbours = neighbours.filter(|one| one.status() == Status::Up);
-    let mut heartbeats = neighbours.clone().filter_map(|one| one.heartbeats());
-    let answers = heartbeats.any(|one| one.silence < interval * ANSWERING_INTERVALS);
-    (answers && node.standing() == Standing::Up)
-        .then(|| neighbours.map(|one| (one.id(), one.heartbeat())).collect())
+    let heartbeats = neighbours.clone().filter_map(|one| one.heartbeats());
+    let silence = heartbeats.map(|one| one.silence).min()?;
+    (node.standing() == Standing::Up).then(|| Sample {
+        counters: neighbours.map(|one| (one.id(), one.heartbeat())).collect(),
+        silence,
+    })
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Inbound {
-    last: Option<(Instant, Counters)>,
+    last: Option<(Instant, Sample)>,
     unchanged_for: Duration,
 }
 
 impl Inbound {
-    pub(super) fn update(&mut self, now: Instant, sample: Option<Counters>) {
+    pub(super) fn update(&mut self, now: Instant, sample: Option<Sample>) {
         self.unchanged_for = match (&self.last, &sample) {
-            (Some((at, before)), Some(counters)) if before == counters => {
+            (Some((at, before)), Some(sample)) if before.counters == sample.counters => {
                 self.unchanged_for + now.duration_since(*at).min(MAX_STEP)
             }
             _ => Duration::ZERO,
         };
-        self.last = sample.map(|counters| (now, counters));
+        self.last = sample.map(|sample| (now, sample));
     }
 
     /// Whether no heartbeat arrived between the last two samples.
@@ -60,8 +65,14 @@ impl Inbound {
         !self.unchanged_for.is_zero()
     }
 
+    /// Whether a neighbour has answered long after the last heartbeat. The pause tolerance decides
+    /// how often it is pinged, so the answer need not be recent.
     pub(super) fn is_blocked(&self, interval: Duration) -> bool {
-        self.unchanged_for > MAX_STEP.max(interval * MISSED_INTERVALS)
+        let Some((_, sample)) = &self.last else {
+            return false;
+        };
+        let answered_after = self.unchanged_for.saturating_sub(sample.silence);
+        answered_after > MAX_STEP.max(interval * MISSED_INTERVALS)
     }
 }
 
@@ -110,12 +121,32 @@ mod tests {
 
     /// Whether the address counts as blocked after samples at these seconds.
     fn is_blocked(seconds: impl Iterator<Item = u32>, counter: fn(u32) -> Option<u64>) -> bool {
+        is_blocked_with(seconds, counter, |_| 0)
+    }
+
+    fn is_blocked_with(
+        seconds: impl Iterator<Item = u32>,
+        counter: fn(u32) -> Option<u64>,
+        silence: fn(u32) -> u32,
+    ) -> bool {
         let (mut inbound, start) = (Inbound::default(), Instant::now());
         let id = NodeId::of(&Name::new("a").unwrap());
         for second in seconds {
-            inbound.update(start + SECOND * second, Some(vec![(id, counter(second))]));
+            let sample = Sample {
+                counters: vec![(id, counter(second))],
+                silence: SECOND * silence(second),
+            };
+            inbound.update(start + SECOND * second, Some(sample));
         }
         inbound.is_blocked(SECOND)
+    }
+
+    #[test]
+    fn rare_answers_count_and_silence_does_not() {
+        for end in 11..30 {
+            assert!(is_blocked_with(0..end, |_| None, |second| second % 5));
+            assert!(!is_blocked_with(0..end, |_| None, |second| second));
+        }
     }
 
     #[test]

@@ -130,9 +130,7 @@ impl Diagnosis {
     /// Samples the node. The agent calls this every one to five seconds.
     pub(crate) fn tick(&self) {
         let now = Instant::now();
-        let sample = self
-            .handle
-            .read(|node| inbound::sample(node, self.interval));
+        let sample = self.handle.read(inbound::sample);
         lock(&self.inbound).update(now, sample);
         self.handle
             .read(|node| lock(&self.stalled_sync).update(now, node));
