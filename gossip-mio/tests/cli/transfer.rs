@@ -113,7 +113,7 @@ fn a_bad_line_is_reported_by_number_and_nothing_is_written() {
         ),
         (r#"{"key":"k","value":{"hex":"x"}}"#, 400, "hexadecimal"),
         (r#"{"key":"k","key":"l"}"#, 400, "repeated"),
-        (r#"{"key":"k",}"#, 400, "column 12, the JSON is invalid"),
+        (r#"{"key":"k",}"#, 400, "column 12, trailing comma"),
         (r#"{"key":"k","value":""} x"#, 400, "text follows"),
         ("{\"key\":\"k\",\"value\":\"\"}\r{}", 400, "CR alone"),
         (r#"{"key":"k","value":"","ttl_s":-1}"#, 400, "positive"),
