@@ -1,8 +1,10 @@
 #!/usr/bin/env python3
 """Mirrors a prefix of the shared map into a JSON file.
 
-gossip agent --name a --http 127.0.0.1:7980 &
-python3 mirror.py 'http://127.0.0.1:7980/v1/watch_map?prefix=config/' config.json
+gossip agent --name a --state state --http 127.0.0.1:7980 --http-token-file token &
+python3 mirror.py 'http://127.0.0.1:7980/v1/watch_map?prefix=config/' config.json token
+
+An agent with --dev needs no token.
 """
 
 import json
@@ -12,16 +14,24 @@ import time
 from http.client import HTTPException
 from pathlib import Path
 from threading import Event, Lock, Thread
-from urllib.request import urlopen
+from urllib.request import Request, urlopen
 
 url, file, draft = sys.argv[1], Path(sys.argv[2]), Path(sys.argv[2] + ".new")
 keys: dict[str, object] = {}
 lock, changed = Lock(), Event()
 
 
+def request() -> Request:
+    """Reads the token for each connection, because it may have been replaced."""
+    if len(sys.argv) < 4:
+        return Request(url)
+    token = Path(sys.argv[3]).read_text().strip()
+    return Request(url, headers={"Authorization": f"Bearer {token}"})
+
+
 def follow() -> None:
     pending: dict[str, object] = {}
-    for line in map(json.loads, urlopen(url, timeout=60)):
+    for line in map(json.loads, urlopen(request(), timeout=60)):
         if line["change"] == "snapshot":
             pending = dict.fromkeys(keys)
         pending.update((entry["key"], entry["value"]) for entry in line["entries"])

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Publishes a service's address as member state, and prints the addresses of all its peers.
 
-gossip agent --name a --socket /tmp/a.sock &
+gossip agent --name a --dev --socket /tmp/a.sock &
 python3 sidecar.py /tmp/a.sock 10.0.0.1:8080
 """
 

@@ -39,4 +39,7 @@ pub(crate) struct Empty {}
 pub(crate) struct ErrorBody {
     pub(crate) error: String,
     pub(crate) remedy: Option<String>,
+    /// Whether the request had no effect, and may succeed once the agent has synced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) unsynced: bool,
 }

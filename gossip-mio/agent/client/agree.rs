@@ -12,7 +12,7 @@ use super::print::print;
 use crate::api::cluster::{Agreement, ValueGroup};
 use crate::base::failure::Failure;
 use crate::base::parse;
-use crate::client::options::ClientOptions;
+use crate::client::options::{ClientOptions, SyncOptions};
 use crate::output::printable::{plain, plain_bytes};
 use crate::output::report::Tone;
 use crate::output::table::Cell;
@@ -32,12 +32,16 @@ pub(crate) struct Agree {
     wait: Duration,
 
     #[command(flatten)]
+    sync: SyncOptions,
+
+    #[command(flatten)]
     client: ClientOptions,
 }
 
 impl Agree {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let link = self.client.link()?;
+        let link = self.sync.apply(self.client.link()?);
+        let link = link.with_sync_timeout(self.wait.max(self.client.selector.timeout));
         let begun = Instant::now();
         let (agreement, disagreement) = loop {
             let agreement = agreement(&link, &self.key)?;

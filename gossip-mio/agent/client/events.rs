@@ -6,7 +6,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use serde::de::DeserializeOwned;
 
-use super::link::{Received, encoded, next_as};
+use super::link::{Link, Received, Stream, encoded, next_as};
 use crate::api::cluster::Event;
 use crate::base::failure::Failure;
 use crate::base::{gaps, parse};
@@ -101,7 +101,8 @@ pub(super) fn follow(
         target += &format!("&since={}ms&marker", since.as_millis());
     }
     let mut report = client.report();
-    read_stream::<Event>(client, &target, &span.limit, |event| {
+    let link = client.link()?;
+    read_stream::<Event>(&link, link.listen(&target)?, &span.limit, |event| {
         if !wants(event) {
             return Ok(false);
         }
@@ -120,13 +121,11 @@ pub(super) fn follow(
 
 /// Passes each line of a stream to `visit`, which returns whether it counts towards the limit.
 pub(super) fn read_stream<T: DeserializeOwned>(
-    client: &ClientOptions,
-    target: &str,
+    link: &Link,
+    mut events: Stream,
     limit: &Limit,
     mut visit: impl FnMut(&Received<T>) -> Result<bool, Failure>,
 ) -> Result<(), Failure> {
-    let link = client.link()?;
-    let mut events = link.listen(target)?;
     let mut left = limit.count.unwrap_or(usize::MAX);
     let (begun, timeout) = (Instant::now(), limit.count.and(limit.timeout.0));
     let timed_out = || Failure::Unmet("too few events arrived: raise or omit --timeout".to_owned());

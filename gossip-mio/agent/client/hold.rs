@@ -62,8 +62,8 @@ pub(crate) struct Wait {
 /// Run a health check: OK, WARN or CRIT
 ///
 /// Exits with 4 on CRIT. By default the agent is healthy once it has joined and synced the shared
-/// map. An agent whose seeds do not answer has not joined, unless it is the first listed seed or has
-/// --bootstrap. After that, other members count only with --max-down, --unsettled or the ready
+/// map. An agent whose seeds do not answer has not joined, unless it has --bootstrap.
+/// After that, other members count only with --max-down, --unsettled or the ready
 /// section of the config file, so that an agent stays in service when a peer is down. /livez and
 /// /readyz serve the same checks over HTTP.
 #[derive(Args, Debug)]
@@ -114,6 +114,8 @@ impl Wait {
         // Each request gets a full timeout, however little of `--timeout` remains.
         let timeout = self.client.selector.timeout.max(HTTP_TIMEOUT);
         let link = self.client.link()?.with_timeout(timeout);
+        // The caller polls, within one timeout for all conditions.
+        let link = link.with_sync_timeout(Duration::ZERO);
         let status = link.get_as::<Status>("/v1/status")?;
         let up = status.members.up;
         if let Some(wanted) = self.members.filter(|wanted| up < *wanted) {
@@ -147,8 +149,13 @@ impl Wait {
             }
         }
         for key in &self.agree {
-            if let Some(disagreement) = agree::disagreement(&agree::agreement(&link, key)?.value) {
-                return Ok(Some(disagreement));
+            let disagreement = match agree::agreement(&link, key) {
+                Ok(agreement) => agree::disagreement(&agreement),
+                Err(Failure::Unmet(_)) => Some("the agent has not synced".to_owned()),
+                Err(failure) => return Err(failure),
+            };
+            if disagreement.is_some() {
+                return Ok(disagreement);
             }
         }
         self.replicated.map_or(Ok(None), |peers| {

@@ -2,13 +2,16 @@
 //!
 //! `GET` requests for JSON share a connection. Any other request opens its own, because it could not
 //! be repeated safely if the agent had just closed an idle connection.
+//!
+//! A request that the agent refuses because it has not synced is repeated until the timeout.
 
 use std::fmt::{self, Display, Formatter};
 use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use gossip_mio::gossip_core::Command;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -25,11 +28,17 @@ use crate::server::socket;
 /// The minimum timeout of a bulk write. The agent waits up to a minute for its disk.
 const MIN_BULK_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// The pause before a request is repeated for an agent that has not synced.
+const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The control socket of a running agent, and the request timeout.
 #[derive(Clone)]
 pub(crate) struct Link {
     path: PathBuf,
     timeout: Duration,
+    /// How long a request waits for the agent to sync.
+    sync_timeout: Duration,
+    allows_unsynced: bool,
     /// The connection of the last `GET`, if the agent keeps it open.
     idle: Arc<Mutex<Option<ControlStream>>>,
 }
@@ -73,6 +82,8 @@ impl Link {
         Ok(Self {
             path,
             timeout,
+            sync_timeout: timeout,
+            allows_unsynced: false,
             idle: Arc::default(),
         })
     }
@@ -85,6 +96,44 @@ impl Link {
             timeout,
             idle,
             ..self
+        }
+    }
+
+    pub(crate) fn with_sync_timeout(self, sync_timeout: Duration) -> Self {
+        Self {
+            sync_timeout,
+            ..self
+        }
+    }
+
+    /// Returns the same link for requests that accept the answer of an agent that has not synced.
+    pub(crate) fn allowing_unsynced(self) -> Self {
+        Self {
+            allows_unsynced: true,
+            ..self
+        }
+    }
+
+    /// Calls `attempt` with the full target, until the agent has synced or the time is up.
+    fn once_synced<T>(
+        &self,
+        target: &str,
+        mut attempt: impl FnMut(&str) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let mut target = target.to_owned();
+        if self.allows_unsynced {
+            target.push(if target.contains('?') { '&' } else { '?' });
+            target.push_str("allow_unsynced=true");
+        }
+        let begun = Instant::now();
+        loop {
+            let result = attempt(&target);
+            let remaining = self.sync_timeout.saturating_sub(begun.elapsed());
+            // No other refusal becomes this failure.
+            if !matches!(result, Err(Failure::Unmet(_))) || remaining.is_zero() {
+                return result;
+            }
+            thread::sleep(remaining.min(SYNC_POLL_INTERVAL));
         }
     }
 
@@ -101,15 +150,15 @@ impl Link {
 
     /// Sends a `GET` request and parses the JSON response.
     pub(crate) fn get_as<T: DeserializeOwned>(&self, target: &str) -> Result<Received<T>, Failure> {
-        self.parse(self.fetch(target))
+        self.once_synced(target, |target| self.parse(self.fetch(target)))
     }
 
     /// Like [`get_as`](Self::get_as), with `None` for status 404.
     pub(crate) fn find_as<T: DeserializeOwned>(&self, target: &str) -> Result<Option<T>, Failure> {
-        match self.fetch(target) {
+        self.once_synced(target, |target| match self.fetch(target) {
             Ok((404, _)) => Ok(None),
             response => Ok(Some(self.parse(response)?.value)),
-        }
+        })
     }
 
     /// Parses a response. Status 503 without an error is a result, such as that of a failed probe.
@@ -178,7 +227,8 @@ impl Link {
 
     /// Sends a `GET` request and returns the whole body.
     pub(crate) fn bytes(&self, target: &str) -> Result<Vec<u8>, Failure> {
-        let (length, mut stream) = self.request(whole("GET", target, &[]))?;
+        let (length, mut stream) =
+            self.once_synced(target, |target| self.request(whole("GET", target, &[])))?;
         let mut bytes = Vec::new();
         let read = stream.read_to_end(&mut bytes);
         match Some(read.map_err(|e| self.broken(&e))?) == length {
@@ -196,19 +246,20 @@ impl Link {
     pub(crate) fn upload(
         &self,
         target: &str,
-        write_body: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+        write_body: impl Fn(&mut dyn Write) -> io::Result<()>,
     ) -> Result<Stream, Failure> {
-        Ok(self
-            .request(|to| {
-                message::post_chunked(&mut to.socket, to.token.as_deref(), target, write_body)
-            })?
-            .1)
+        let (_, stream) = self.once_synced(target, |target| {
+            self.request(|to| {
+                message::post_chunked(&mut to.socket, to.token.as_deref(), target, &write_body)
+            })
+        })?;
+        Ok(stream)
     }
 
     /// Submits a command to the node.
     pub(crate) fn command(&self, command: &Command) -> Result<Received<Empty>, Failure> {
         let (target, body) = form(command).map_err(|e| self.broken(&e))?;
-        self.parse(self.submit(&target, &body))
+        self.once_synced(&target, |target| self.parse(self.submit(target, &body)))
     }
 
     /// Sends a `POST` request and parses the JSON response.
@@ -217,8 +268,8 @@ impl Link {
         target: &str,
         body: &impl Serialize,
     ) -> Result<Received<T>, Failure> {
-        let body = serde_json::to_vec(body).map_err(io::Error::from);
-        self.parse(body.and_then(|body| self.submit(target, &body)))
+        let body = serde_json::to_vec(body).map_err(|e| self.broken(&e.into()))?;
+        self.once_synced(target, |target| self.parse(self.submit(target, &body)))
     }
 
     fn submit(&self, target: &str, body: &[u8]) -> io::Result<(u16, String)> {
@@ -241,7 +292,9 @@ impl Link {
     }
 
     fn ask(&self, method: &str, target: &str, body: &[u8]) -> Result<Stream, Failure> {
-        Ok(self.request(whole(method, target, body))?.1)
+        let (_, stream) =
+            self.once_synced(target, |target| self.request(whole(method, target, body)))?;
+        Ok(stream)
     }
 
     /// Returns the length and the body of a successful response.
@@ -320,7 +373,7 @@ fn response_to(sent: io::Result<()>, stream: &mut Socket) -> io::Result<message:
 
 /// Converts an error response into a failure.
 pub(crate) fn refused(status: u16, refusal: &ErrorBody) -> Failure {
-    let ErrorBody { error, remedy } = refusal;
+    let ErrorBody { error, remedy, .. } = refusal;
     // A missing route and a missing key differ only in their wording.
     let unrouted = ["there is no GET /", "there is no POST /", "no route for "];
     let is_unrouted = status == 404 && unrouted.iter().any(|start| error.starts_with(start));
@@ -332,6 +385,7 @@ pub(crate) fn refused(status: u16, refusal: &ErrorBody) -> Failure {
         None => error.to_owned(),
     };
     match status {
+        503 if refusal.unsynced => Failure::Unmet(sentence),
         400 | 413 | 414 | 431 => Failure::Usage(sentence),
         _ => Failure::Runtime(sentence),
     }

@@ -14,13 +14,15 @@ use crate::api::cluster::{Event, Status};
 use crate::api::data::{ChangeKind, MapEntry, MapLine};
 use crate::base::entry;
 use crate::base::failure::Failure;
-use crate::client::options::ClientOptions;
+use crate::client::options::{ClientOptions, SyncOptions};
 use crate::output::printable::{plain, plain_bytes, width};
 use crate::output::report::{print_diagnostic, print_stderr};
 use crate::output::table::{amount, head, span, tail};
 
 /// The width of the columns of `ls` other than the key and the value.
 const METADATA_CHARS: usize = 28;
+
+const WITHHELD: &str = "waiting until this agent has found its cluster: run gossip mark-synced if it is the only member";
 
 /// Print the value of a map key, or each sibling on its own line
 ///
@@ -37,6 +39,9 @@ pub(crate) struct Get {
     raw: bool,
 
     #[command(flatten)]
+    sync: SyncOptions,
+
+    #[command(flatten)]
     client: ClientOptions,
 }
 
@@ -49,6 +54,9 @@ pub(crate) struct Ls {
     /// Only keys with this prefix
     #[arg(default_value = "")]
     prefix: String,
+
+    #[command(flatten)]
+    sync: SyncOptions,
 
     #[command(flatten)]
     client: ClientOptions,
@@ -73,12 +81,16 @@ pub(crate) struct Watch {
     span: Span,
 
     #[command(flatten)]
+    sync: SyncOptions,
+
+    #[command(flatten)]
     client: ClientOptions,
 }
 
 impl Get {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let (link, key) = (self.client.link()?, encoded(self.key.as_str()));
+        let link = self.sync.apply(self.client.link()?);
+        let key = encoded(self.key.as_str());
         if self.raw {
             let mut out = io::stdout().lock();
             out.write_all(&link.bytes(&format!("/v1/raw/{key}"))?)?;
@@ -123,13 +135,16 @@ impl Ls {
         parameters: &str,
         mut visit: impl FnMut(&Received<Vec<MapEntry>>) -> io::Result<()>,
     ) -> Result<(), Failure> {
-        let (link, prefix) = (self.client.link()?, encoded(&self.prefix));
-        warn_if_unsynced(&link)?;
+        let link = self.sync.apply(self.client.link()?);
+        let prefix = encoded(&self.prefix);
         let mut after = String::new();
         loop {
             let page = link.get_as::<Vec<MapEntry>>(&format!(
                 "/v1/map?prefix={prefix}&after={after}{parameters}"
             ))?;
+            if after.is_empty() {
+                warn_if_unsynced(&link)?;
+            }
             let Some(last) = page.last() else {
                 return Ok(());
             };
@@ -160,12 +175,13 @@ impl Watch {
     }
 
     fn follow_state(&self) -> Result<(), Failure> {
-        if let Some(reason) = watch_delay(&self.client.link()?)? {
-            print_diagnostic("warning", reason);
+        let link = self.sync.apply(self.client.link()?);
+        let stream = link.listen(&(watch_target(&self.prefix) + "&no_wait"))?;
+        if !self.sync.allow_unsynced && link.get_as::<Status>("/v1/status")?.map_withheld {
+            print_diagnostic("warning", WITHHELD);
         }
-        let target = watch_target(&self.prefix);
         let mut report = self.client.report();
-        read_stream::<MapLine>(&self.client, &target, &self.span.limit, |line| {
+        read_stream::<MapLine>(&link, stream, &self.span.limit, |line| {
             if self.client.is_json() {
                 report.text(&line.json)?;
                 return Ok(line.complete);
@@ -194,20 +210,18 @@ pub(super) fn watch_delay(link: &Link) -> Result<Option<&'static str>, Failure> 
     let status = link.get_as::<Status>("/v1/status")?;
     Ok(match status.map_synced {
         Some(false) => Some("waiting until this agent has synced the map"),
-        _ => status.map_withheld.then_some(
-            "waiting until this agent has found its cluster: run gossip mark-synced if it is the only member",
-        ),
+        _ => status.map_withheld.then_some(WITHHELD),
     })
 }
 
-/// Warns if the agent may lack keys, and returns its status.
-pub(super) fn warn_if_unsynced(link: &Link) -> Result<Status, Failure> {
+/// Warns if an answer may lack keys: it came from a stored map, or the user has allowed that.
+pub(super) fn warn_if_unsynced(link: &Link) -> Result<(), Failure> {
     let status = link.get_as::<Status>("/v1/status")?.value;
     if status.map_synced == Some(false) {
         let sentence = "this agent has not synced the map, so keys may be missing";
         print_diagnostic("warning", sentence);
     }
-    Ok(status)
+    Ok(())
 }
 
 /// The remaining TTL of a value, or an empty string if it has none.

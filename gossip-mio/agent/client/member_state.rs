@@ -9,9 +9,10 @@ use super::events::{Limit, read_stream};
 use super::link::{Link, Received, encoded};
 use super::listing::{LongArray, LongTable};
 use super::map::{ttl, warn_if_unsynced};
-use super::options::ClientOptions;
+use super::options::{ClientOptions, SyncOptions};
 use super::print::{count, screen};
 use super::write::{Batch, Write};
+use crate::api::cluster;
 use crate::api::data::{ChangeKind, OwnerState, WatchLine};
 use crate::base::entry;
 use crate::base::failure::Failure;
@@ -36,6 +37,7 @@ pub(crate) enum State {
     /// Write and delete keys of the agent's own state atomically
     ///
     /// A batch holds up to 2048 keys and 4 MiB.
+    #[command(mut_arg("allow_unsynced", |flag| flag.hide(true)))]
     Batch(Batch),
     Get(Get),
     Ls(Ls),
@@ -71,6 +73,9 @@ pub(crate) struct Get {
     raw: bool,
 
     #[command(flatten)]
+    sync: SyncOptions,
+
+    #[command(flatten)]
     client: ClientOptions,
 }
 
@@ -84,6 +89,9 @@ pub(crate) struct Ls {
     /// Only the keys of this member, by name or id
     #[arg(long, value_name = "NAME")]
     member: Option<String>,
+
+    #[command(flatten)]
+    sync: SyncOptions,
 
     #[command(flatten)]
     client: ClientOptions,
@@ -104,6 +112,9 @@ pub(crate) struct Watch {
 
     #[command(flatten)]
     limit: Limit,
+
+    #[command(flatten)]
+    sync: SyncOptions,
 
     #[command(flatten)]
     client: ClientOptions,
@@ -129,14 +140,16 @@ impl State {
 
 impl Get {
     fn run(self) -> Result<(), Failure> {
-        let (link, key) = (self.client.link()?, self.key.as_str());
-        let own = warn_if_unsynced(&link)?.name;
+        let link = self.sync.apply(self.client.link()?);
+        let key = self.key.as_str();
+        let own = link.get_as::<cluster::Status>("/v1/status")?.value.name;
         let member = self.member.as_deref().unwrap_or(own.as_str());
         let found = link.get_as::<Vec<OwnerState>>(&format!(
             "/v1/state/{}?member={}",
             encoded(key),
             encoded(member)
         ))?;
+        warn_if_unsynced(&link)?;
         let first = found
             .first()
             .and_then(|it| Some((it.owner.status, it.entries.first()?)));
@@ -172,8 +185,7 @@ impl Get {
 
 impl Ls {
     fn run(self) -> Result<(), Failure> {
-        let link = self.client.link()?;
-        warn_if_unsynced(&link)?;
+        let link = self.sync.apply(self.client.link()?);
         if !self.client.is_json() {
             return self.print_table(&link);
         }
@@ -220,6 +232,9 @@ impl Ls {
         let (target, mut after) = (self.target(self.member.as_deref()), String::new());
         loop {
             let page = link.get_as::<Vec<OwnerState>>(&format!("{target}&after={after}"))?;
+            if after.is_empty() {
+                warn_if_unsynced(link)?;
+            }
             let Some(last) = page.last() else {
                 return Ok(());
             };
@@ -259,7 +274,8 @@ fn short_value(value: &Value) -> String {
 impl Watch {
     fn run(self) -> Result<(), Failure> {
         let (prefix, marker) = (encoded(&self.prefix), self.marker);
-        let target = format!("/v1/watch_state?prefix={prefix}&marker={marker}");
+        let target = format!("/v1/watch_state?prefix={prefix}&marker={marker}&no_wait");
+        let link = self.sync.apply(self.client.link()?);
         let mut report = self.client.report();
         let visit = |update: &Received<WatchLine>| {
             match self.client.is_json() {
@@ -268,7 +284,7 @@ impl Watch {
             }
             Ok(true)
         };
-        read_stream(&self.client, &target, &self.limit, visit)
+        read_stream(&link, link.listen(&target)?, &self.limit, visit)
     }
 }
 

@@ -170,7 +170,7 @@ impl Mirror {
         }
     }
 
-    /// A file without keys has nothing to lose, so a new cluster's first seed may fill it.
+    /// A file without keys has nothing to lose, so an agent that has started a cluster may fill it.
     fn target(&self) -> String {
         let is_blank = |path: &Path| match path.metadata() {
             Ok(file) => file.len() <= EMPTY_FILE_BYTES,

@@ -36,6 +36,24 @@ impl AgentSelector {
     }
 }
 
+/// The option of the commands that wait until the agent has synced.
+#[derive(Args, Debug)]
+pub(crate) struct SyncOptions {
+    /// Use what the agent has, even if it has not synced. Otherwise wait for --timeout, and then
+    /// exit with 4
+    #[arg(long)]
+    pub(super) allow_unsynced: bool,
+}
+
+impl SyncOptions {
+    pub(super) fn apply(&self, link: Link) -> Link {
+        match self.allow_unsynced {
+            true => link.allowing_unsynced(),
+            false => link,
+        }
+    }
+}
+
 /// The options that select an agent and an output format.
 #[derive(Args, Debug)]
 pub(crate) struct ClientOptions {

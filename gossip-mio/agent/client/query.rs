@@ -1,16 +1,20 @@
 //! `gossip query`.
 
-use std::time::Instant;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use clap::Args;
-use gossip_mio::gossip_core::{self, Key, MemberSnapshot, Name, NodeId, QueryId, Status, Targets};
+use gossip_mio::gossip_core::{
+    self, Key, MemberSnapshot, Name, NodeId, QueryId, Readiness, Status, Targets,
+};
 
+use super::hold::WAIT_POLL_INTERVAL;
 use super::link::{Link, encoded, next_as};
 use super::print::print;
 use crate::api::cluster::{self, Member, QueryAnswer, QueryDone, QueryEvent};
 use crate::base::failure::Failure;
 use crate::base::{parse, query_timeout};
-use crate::client::options::ClientOptions;
+use crate::client::options::{ClientOptions, SyncOptions};
 use crate::control::filter::matches_glob;
 use crate::http::message::HTTP_TIMEOUT;
 use crate::output::printable::{plain, plain_bytes};
@@ -60,6 +64,9 @@ pub(crate) struct Query {
     need: Option<parse::Need>,
 
     #[command(flatten)]
+    sync: SyncOptions,
+
+    #[command(flatten)]
     client: ClientOptions,
 }
 
@@ -106,7 +113,25 @@ impl Query {
         Ok(ids)
     }
 
+    /// Waits up to `--timeout` for the member table, from which the targets are selected.
+    fn await_members(&self) -> Result<(), Failure> {
+        let link = self.client.link()?;
+        let begun = Instant::now();
+        while begun.elapsed() < self.client.selector.timeout {
+            let status = link.get_as::<cluster::Status>("/v1/status")?;
+            let readiness = serde_json::from_value::<Readiness>(status.readiness.as_deref().into());
+            if status.map_synced != Some(false) || readiness.is_ok_and(Readiness::has_joined) {
+                break;
+            }
+            thread::sleep(WAIT_POLL_INTERVAL);
+        }
+        Ok(())
+    }
+
     pub(super) fn run(self) -> Result<(), Failure> {
+        if !self.sync.allow_unsynced {
+            self.await_members()?;
+        }
         let targets = self.targets()?;
         let is_filtered = self.role.is_some() || !self.showing.is_empty();
         let payload = Bytes::new(self.text).map_err(|e| Failure::Usage(e.to_string()))?;
@@ -124,7 +149,12 @@ impl Query {
         };
         // The final event may not arrive until the query times out.
         let reply_timeout = timeout.saturating_add(HTTP_TIMEOUT);
-        let link = self.client.link()?.with_timeout(reply_timeout);
+        let link = self
+            .sync
+            .apply(self.client.link()?)
+            .with_timeout(reply_timeout);
+        // A later attempt would have outdated targets.
+        let link = link.with_sync_timeout(Duration::ZERO);
         let begun = Instant::now();
         let mut stream = link.follow(&query)?;
         let (mut answers, mut last) = (Vec::new(), QueryEvent::Other);

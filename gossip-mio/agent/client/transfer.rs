@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::input;
 use super::link::{Link, Received, Stream, encoded, next_as, refused};
-use super::options::{AgentSelector, ClientOptions};
+use super::options::{AgentSelector, ClientOptions, SyncOptions};
 use super::print::count;
 use super::progress::Progress;
 use crate::api::cluster::Status;
@@ -31,9 +31,8 @@ pub(crate) struct Export {
     #[arg(default_value = "")]
     prefix: String,
 
-    /// Export what the agent has, even if it has not synced the map or no seed answers
-    #[arg(long)]
-    allow_unsynced: bool,
+    #[command(flatten)]
+    sync: SyncOptions,
 
     #[command(flatten)]
     selector: AgentSelector,
@@ -61,6 +60,9 @@ pub(crate) struct Import {
     allow_incomplete: bool,
 
     #[command(flatten)]
+    sync: SyncOptions,
+
+    #[command(flatten)]
     client: ClientOptions,
 }
 
@@ -75,34 +77,12 @@ impl Export {
         copied
     }
 
-    /// Refuses or warns about an export that may lack keys.
-    fn check_completeness(&self, status: &Status) -> Result<(), Failure> {
-        let (cause, remedy) = if status.map_synced == Some(false) {
-            (
-                "this agent has not synced the map",
-                "retry after gossip wait --synced",
-            )
-        } else if !status.silent_seeds.is_empty() {
-            ("no seed answers this agent", "check gossip status")
-        } else {
-            return Ok(());
-        };
-        let risk = format!("{cause}, so the export may lack keys");
-        if !self.allow_unsynced {
-            return Err(Failure::Unmet(format!(
-                "{risk}: {remedy}, or use --allow-unsynced"
-            )));
-        }
-        print_diagnostic("warning", &risk);
-        Ok(())
-    }
-
     fn copy(&self, out: &mut impl Write) -> Result<(), Failure> {
-        let link = self.selector.link()?;
-        self.check_completeness(&link.get_as::<Status>("/v1/status")?.value)?;
-        let (prefix, allowed) = (encoded(&self.prefix), self.allow_unsynced);
-        let path = format!("/v1/export?prefix={prefix}&allow_unsynced={allowed}");
-        let mut body = link.download(&path)?;
+        let link = self.sync.apply(self.selector.link()?);
+        if self.sync.allow_unsynced {
+            warn_if_incomplete(&link.get_as::<Status>("/v1/status")?.value);
+        }
+        let mut body = link.download(&format!("/v1/export?prefix={}", encoded(&self.prefix)))?;
         let mut progress = Progress::beside_output();
         let mut lines = 0;
         loop {
@@ -122,7 +102,7 @@ impl Export {
 
 impl Import {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let link = self.client.link()?.for_bulk();
+        let link = self.sync.apply(self.client.link()?).for_bulk();
         // The agent's timeouts must not depend on how fast the input arrives.
         let records = self.read(&link)?;
         if records.is_empty() {
@@ -189,6 +169,17 @@ impl Import {
         }
         Ok(report.text(&summary)?)
     }
+}
+
+fn warn_if_incomplete(status: &Status) {
+    let cause = if status.map_synced == Some(false) {
+        "this agent has not synced the map"
+    } else if !status.silent_seeds.is_empty() {
+        "no seed answers this agent"
+    } else {
+        return;
+    };
+    print_diagnostic("warning", &format!("{cause}, so the export may lack keys"));
 }
 
 /// Writes each record on its original line, so that the agent's errors refer to the input.

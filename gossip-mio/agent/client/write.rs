@@ -8,7 +8,8 @@ use clap::Args;
 use gossip_mio::gossip_core::{AtomicBatch, Command, Key, MAX_BATCH_BYTES, Policy, Value};
 
 use super::input::read_value;
-use super::options::ClientOptions;
+use super::link::Link;
+use super::options::{ClientOptions, SyncOptions};
 use super::print::count;
 use crate::api::data::{DeletePrefix, Deletion};
 use crate::base::failure::Failure;
@@ -48,6 +49,9 @@ pub(crate) struct Write {
 pub(crate) struct Resolve {
     #[command(flatten)]
     entries: Entries,
+
+    #[command(flatten)]
+    sync: SyncOptions,
 
     #[command(flatten)]
     client: ClientOptions,
@@ -94,6 +98,9 @@ pub(crate) struct Batch {
     ttl: Option<Duration>,
 
     #[command(flatten)]
+    sync: SyncOptions,
+
+    #[command(flatten)]
     client: ClientOptions,
 }
 
@@ -114,6 +121,9 @@ pub(crate) struct Delete {
     /// Delete every key. An empty --prefix is refused
     #[arg(long, conflicts_with_all = ["key", "prefix"])]
     all: bool,
+
+    #[command(flatten)]
+    sync: SyncOptions,
 
     #[command(flatten)]
     client: ClientOptions,
@@ -173,10 +183,11 @@ impl Entries {
     fn submit(
         &self,
         client: &ClientOptions,
+        link: impl FnOnce() -> Result<Link, Failure>,
         command: impl Fn(Key, Value) -> Command,
     ) -> Result<(), Failure> {
         let entries = self.read()?;
-        let (link, total) = (client.link()?, entries.len());
+        let (link, total) = (link()?, entries.len());
         let mut answer = String::new();
         for (done, (key, value)) in entries.into_iter().enumerate() {
             answer = link
@@ -213,7 +224,8 @@ impl Write {
             policy,
             lifetime: self.ttl,
         };
-        self.entries.submit(&self.client, put)
+        self.entries
+            .submit(&self.client, || self.client.link(), put)
     }
 }
 
@@ -223,7 +235,11 @@ impl Resolve {
             key,
             value: Some(value),
         };
-        self.entries.submit(&self.client, resolve)
+        self.entries.submit(
+            &self.client,
+            || Ok(self.sync.apply(self.client.link()?)),
+            resolve,
+        )
     }
 }
 
@@ -250,7 +266,8 @@ impl Batch {
         }
         let batch = batch_of(puts, self.ttl);
         let batch = self.delete.into_iter().fold(batch, AtomicBatch::delete);
-        self.client.command(&command(batch))
+        let link = self.sync.apply(self.client.link()?);
+        self.client.confirm(&link.command(&command(batch))?)
     }
 
     fn check(&self) -> Result<(), Failure> {
@@ -277,7 +294,10 @@ impl Batch {
 impl Delete {
     pub(super) fn run(self) -> Result<(), Failure> {
         if let Some(key) = self.key {
-            return self.client.command(&Command::Delete { key });
+            let link = self.sync.apply(self.client.link()?);
+            return self
+                .client
+                .confirm(&link.command(&Command::Delete { key })?);
         }
         if self.prefix.as_deref() == Some("") {
             let sentence = "an empty prefix would delete every key: use --all instead to do that";
@@ -287,7 +307,7 @@ impl Delete {
             prefix: self.prefix.unwrap_or_default(),
             all: Some(self.all),
         };
-        let link = self.client.link()?.for_bulk();
+        let link = self.sync.apply(self.client.link()?).for_bulk();
         let answer = link.post_as::<Deletion>("/v1/delete_prefix", &body)?;
         if !answer.map_synced {
             let sentence = "this agent has not synced the map, so other members may have more keys: repeat after gossip wait --synced";

@@ -254,8 +254,10 @@ fn effect_of(
             return Err(CommandError::NoCounter.into());
         }
         if !node.is_map_synced() {
-            let sentence = "this agent has not synced the map, so the counter could be counted twice: retry after gossip wait --synced";
-            return Err(Refusal::new(503, sentence));
+            return Err(Refusal::unsynced(
+                "this agent has not synced the map, so the counter could be counted twice",
+                "retry after gossip wait --synced",
+            ));
         }
     }
     let is_plain = record.policy != Policy::Merge;

@@ -31,20 +31,15 @@ pub(crate) struct ExportPlan {
 }
 
 impl Control {
-    /// Checks a request for an export. An incomplete map must not pass for a backup.
-    ///
-    /// The test for watches, `CutOff`, is too lenient here. It serves a stored map, and that of an
-    /// agent that has lost its peers, because a local mirror has nothing newer. The previous backup
-    /// may come from another member, and no later update corrects an export.
+    /// Checks a request for an export. A ready agent stays ready when it is cut off, but its map
+    /// must not pass for a backup then: the previous one may come from another member.
     pub(super) fn plan_export(&self, request: &Request) -> Result<ExportPlan, Refusal> {
         let allows_unsynced = request.flag("allow_unsynced")?;
-        if !allows_unsynced && !self.handle.read(Node::is_map_synced) {
-            let sentence = "this agent has not synced the map, so the export could lack keys: retry after gossip wait --synced, or use --allow-unsynced";
-            return Err(Refusal::new(503, sentence));
-        }
         if !allows_unsynced && !self.diagnosis.silent_seeds().is_empty() {
-            let sentence = "no seed answers this agent, so the export could lack keys: check gossip status, or use --allow-unsynced";
-            return Err(Refusal::new(503, sentence));
+            return Err(Refusal::unsynced(
+                "no seed answers this agent, so the export could lack keys",
+                "check gossip status, or use --allow-unsynced",
+            ));
         }
         Ok(ExportPlan {
             prefix: request.parameter("prefix").unwrap_or_default().to_owned(),

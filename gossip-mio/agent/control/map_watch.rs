@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread;
 use std::time::Duration;
 
-use gossip_mio::gossip_core::{Key, Value};
+use gossip_mio::gossip_core::{Key, Node, Value};
 use gossip_mio::{Blocking, PageWatch};
 use serde::{Serialize, Serializer};
 use serde_json::json;
@@ -22,8 +22,8 @@ use crate::output::json::json_line;
 /// The size from which clients share a value.
 const MIN_SHARED_BYTES: usize = 16 << 10;
 
-/// Readiness has no event, so a watch that waits for it polls.
-const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval at which a watch that has not started checks whether it may.
+pub(super) const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The large values that are being sent.
 #[derive(Debug, Default)]
@@ -94,7 +94,7 @@ impl MapLines {
         timeout: Duration,
     ) -> Result<impl Serialize + use<>, RecvTimeoutError> {
         let is_withheld = || match self.allows_cut_off {
-            true => !control.handle.read(gossip_mio::Node::is_map_synced),
+            true => !control.handle.read(Node::has_cluster_map),
             false => control.diagnosis.cut_off.withholds_map().is_some(),
         };
         if self.awaits_sync && is_withheld() {

@@ -28,6 +28,7 @@ mod seeds;
 mod state_use;
 pub(crate) mod state_watch;
 mod status;
+mod unsynced;
 mod views;
 
 use std::net::SocketAddr;

@@ -150,7 +150,7 @@ impl From<CommandError> for Refusal {
 }
 
 /// The error for a request that matches no route.
-fn unrouted(request: &Request) -> Refusal {
+pub(crate) fn unrouted(request: &Request) -> Refusal {
     const KNOWN_METHODS: [&str; 7] = ["GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE"];
     let (method, path) = (request.method.as_str(), request.path.join("/"));
     if !KNOWN_METHODS.contains(&method) {
@@ -214,6 +214,7 @@ impl Control {
 
     fn route(&self, request: &Request) -> Result<Answer, Refusal> {
         use fields::{command, parse};
+        self.check_synced(request)?;
         let path: Vec<_> = request.path.iter().map(String::as_str).collect();
         let body = request.body.as_slice();
         Ok(match (request.method.as_str(), path.as_slice()) {

@@ -12,12 +12,13 @@ use std::time::Duration;
 use std::{io, thread};
 
 use futures_core::Stream;
-use gossip_mio::gossip_core::NodeId;
+use gossip_mio::gossip_core::{Node, NodeId};
 use gossip_mio::{StateChange, StateUpdate, StateWatch};
 
 use super::Control;
 use super::entry_line::entry_line;
 use super::gate::Gate;
+use super::map_watch::SYNC_POLL_INTERVAL;
 use crate::api::Timed;
 use crate::api::data::{ChangeKind, WatchLine};
 use crate::http::backlog::{Backlog, Line};
@@ -139,6 +140,8 @@ pub(crate) struct StateLines {
     waker: Waker,
     woken: Receiver<()>,
     marker: Marker,
+    /// Whether the watch has yet to start, because the agent has not synced.
+    awaits_sync: bool,
 }
 
 impl Control {
@@ -171,6 +174,7 @@ impl Control {
             replies: None,
             woken,
             marker,
+            awaits_sync: !request.flag("allow_unsynced")?,
         })
     }
 }
@@ -182,6 +186,14 @@ impl StateLines {
         control: &Control,
         timeout: Duration,
     ) -> Result<Line, RecvTimeoutError> {
+        if self.awaits_sync && !control.handle.read(Node::is_map_synced) {
+            thread::sleep(SYNC_POLL_INTERVAL.min(timeout));
+            return Err(match control.journal.is_over() {
+                true => RecvTimeoutError::Disconnected,
+                false => RecvTimeoutError::Timeout,
+            });
+        }
+        self.awaits_sync = false;
         // A poll that began before the sync must not count towards the marker.
         if self.marker == Marker::AwaitingSync
             && self.watch.is_some()

@@ -89,7 +89,7 @@ fn live(
     if let Some(path) = &socket_path {
         shutdown.set_socket(path.clone());
     }
-    let http = settings.http.open()?;
+    let http = settings.http.open(settings.is_dev())?;
     let token = http.as_ref().and_then(|(_, guard)| guard.token.clone());
     if let Some(token) = token.clone() {
         watch("token", move || {

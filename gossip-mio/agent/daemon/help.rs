@@ -69,6 +69,10 @@ const API_HELP: &str = "\
 The control socket serves HTTP/1.1 and JSON, and --http serves the GET routes over TCP:
   curl --unix-socket PATH http://localhost/v1/status
 
+Over TCP, the map, member state, events and the configuration need --http-token-file.
+Before the agent has synced, the routes that depend on the cluster's data answer 503,
+unless the request has the parameter allow_unsynced.
+
 Routes (optional inputs are in brackets):";
 
 const RESERVED_HELP: &str = "

@@ -2,9 +2,10 @@
 
 use std::error::Error;
 use std::io;
+use std::time::Duration;
 
 use gossip_mio::Handle;
-use gossip_mio::gossip_core::{Command, CommandError, Key, Policy, Value};
+use gossip_mio::gossip_core::{Command, CommandError, Key, Node, Policy, Value};
 
 use super::event_log::EventLog;
 use crate::base::parse;
@@ -89,6 +90,17 @@ impl LineCommand {
 
     /// Executes the command, and prints the result of a `get`.
     fn act(self, handle: &Handle, events: &EventLog) -> Result<(), LineError> {
+        let needs_map = matches!(
+            self,
+            Self::Get(_) | Self::Command(Command::Delete { .. } | Command::Resolve { .. })
+        );
+        if needs_map
+            && !handle.read(Node::has_cluster_map)
+            && handle.wait_ready(SYNC_TIMEOUT).is_err()
+        {
+            let (error, remedy) = handle.read(map::unsynced_reason);
+            return Err(format!("{error}: {remedy}").into());
+        }
         let key = match self {
             Self::Command(Command::Delete { key }) => {
                 return match handle.delete(key)? {
@@ -119,6 +131,9 @@ fn named(text: &str, usage: &str) -> Result<Key, LineError> {
     }
     Ok(Key::new(text)?)
 }
+
+/// How long a line that needs the map waits for it, like a command with the default `--timeout`.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum line length in bytes. Larger values need `gossip put --file`.
 const MAX_LINE_BYTES: usize = 128 * 1024;

@@ -8,6 +8,7 @@ pub(crate) struct Refusal {
     pub(crate) status: u16,
     error: String,
     remedy: Option<String>,
+    pub(crate) is_unsynced: bool,
 }
 
 impl Refusal {
@@ -34,6 +35,15 @@ impl Refusal {
             status,
             error,
             remedy,
+            is_unsynced: false,
+        }
+    }
+
+    /// An error that a client can wait out: the request may succeed once the agent has synced.
+    pub(crate) fn unsynced(error: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self {
+            is_unsynced: true,
+            ..Self::with_remedy(503, error, remedy)
         }
     }
 
@@ -58,8 +68,11 @@ impl Refusal {
     }
 
     pub(crate) fn body(&self) -> Timed<ErrorBody> {
-        let (error, remedy) = (self.error.clone(), self.remedy.clone());
-        Timed::now(ErrorBody { error, remedy })
+        Timed::now(ErrorBody {
+            error: self.error.clone(),
+            remedy: self.remedy.clone(),
+            unsynced: self.is_unsynced,
+        })
     }
 
     #[cfg(test)]

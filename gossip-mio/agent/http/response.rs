@@ -103,6 +103,7 @@ impl From<Refusal> for Response {
         let response = Self::json(refusal.status, &refusal.body());
         match refusal.status {
             401 => response.with_header("WWW-Authenticate", "Bearer"),
+            503 if refusal.is_unsynced => response.with_header("Retry-After", "1"),
             _ => response,
         }
     }

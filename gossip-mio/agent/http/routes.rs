@@ -1,4 +1,4 @@
-//! The list of HTTP routes, for the help, the reference, the `Allow` header and request limits.
+//! The list of HTTP routes, for the help, the reference, access control and request limits.
 
 use super::message::Request;
 
@@ -20,6 +20,27 @@ pub(crate) struct Route {
     /// Whether it may wait for the disk. An import and a leave also do, but only one import runs at
     /// a time, and a leave must not be refused.
     pub(crate) waits_for_disk: bool,
+    pub(crate) needs: Needs,
+    /// Whether it is a stream that stays silent until the node has what it needs.
+    pub(crate) is_watch: bool,
+    /// Whether a TCP listener without a token serves it. No response of such a route, not even an
+    /// error, may contain a key or value of the map or of member state, or a payload.
+    pub(crate) is_open: bool,
+}
+
+/// What the node must have, so that a route's answer is right for the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Needs {
+    Nothing,
+    /// The member table.
+    Members,
+    /// The cluster's map. One from the store will do, although it may be stale as in a partition.
+    Map,
+    /// The same, but only for a batch with a delete, which has no effect on an unknown key.
+    MapForDeletes,
+    /// A sync in this run. A store says nothing about the present members or their state, and no
+    /// later update corrects an export or completes a deletion by prefix.
+    Sync,
 }
 
 /// What a request body holds, which decides its size limit.
@@ -44,6 +65,9 @@ const fn get(path: &'static str, input: &'static [&'static str], summary: &'stat
         body: Body::Small,
         is_storing: false,
         waits_for_disk: false,
+        needs: Needs::Nothing,
+        is_watch: false,
+        is_open: false,
     }
 }
 
@@ -80,6 +104,24 @@ impl Route {
         }
     }
 
+    const fn needing(self, needs: Needs) -> Self {
+        Self { needs, ..self }
+    }
+
+    const fn watching(self) -> Self {
+        Self {
+            is_watch: true,
+            ..self
+        }
+    }
+
+    const fn open(self) -> Self {
+        Self {
+            is_open: true,
+            ..self
+        }
+    }
+
     fn matches(&self, path: &[String]) -> bool {
         let mut segments = path.iter();
         for part in self.path.split('/').skip(1) {
@@ -95,13 +137,19 @@ impl Route {
     }
 }
 
+/// The route of a request.
+pub(crate) fn find(request: &Request) -> Option<&'static Route> {
+    ROUTES
+        .iter()
+        .find(|route| route.method == request.method && route.matches(&request.path))
+}
+
 /// The route of a `POST` request.
 pub(crate) fn posted(request: &Request) -> Option<&'static Route> {
     if request.method != "POST" {
         return None;
     }
-    let mut posts = ROUTES.iter().filter(|route| route.method == "POST");
-    posts.find(|route| route.matches(&request.path))
+    find(request)
 }
 
 /// Whether a path, given without its leading slash, ends in a key.
@@ -133,44 +181,44 @@ pub(crate) fn methods(path: &[String]) -> Vec<&'static str> {
 
 #[rustfmt::skip]
 pub(crate) const ROUTES: &[Route] = &[
-    get("/", &[], "The status page, for a browser"),
-    get("/v1/status", &[], "A summary of the agent and its cluster").returning("status"),
-    get("/v1/members", &["[status]", "[name]", "[role]", "[dc]", "[where]", "[near]"], "The members, sorted by name or by RTT").returning("members"),
-    get("/v1/members/NAME", &[], "One member, by name or id").returning("member"),
-    get("/v1/neighbours", &[], "The monitored members, highest phi first").returning("members"),
-    get("/v1/rtt", &["[from]", "to"], "The estimated RTT between two members").returning("rtt"),
-    get("/v1/discovery", &["[where]", "[dc]", "[port]", "[port_attribute]", "[address_attribute]"], "The live members as Prometheus targets").returning("discovery"),
-    get("/v1/map", &["[prefix]", "[after]", "[limit]", "[preview]"], "Up to 1000 map entries, sorted by key").returning("map"),
-    get("/v1/map/KEY", &[], "All values of a map key, newest first").returning("map"),
-    get("/v1/raw/KEY", &[], "The exact bytes of a map value; 409 for siblings"),
-    get("/v1/export", &["[prefix]", "[allow_unsynced]"], "The map as JSON Lines; 503 until synced").returning("record"),
-    get("/v1/watch_map", &["[prefix]", "[allow_unsynced]", "[allow_cut_off]"], "Map entries and their changes, as JSON lines").returning("map_update"),
-    get("/v1/state", &["[prefix]", "[member]", "[after]"], "A page of member state, sorted by owner id").returning("state"),
-    get("/v1/state/KEY", &["[member]", "[after]"], "One key in the state of each member").returning("state"),
-    get("/v1/watch_state", &["[prefix]", "[marker]"], "Member state and its changes, as JSON lines").returning("state_update"),
-    get("/v1/agreement/KEY", &[], "The live members by their value of an attribute").returning("agreement"),
+    get("/", &[], "The status page, for a browser").open(),
+    get("/v1/status", &[], "A summary of the agent and its cluster").returning("status").open(),
+    get("/v1/members", &["[status]", "[name]", "[role]", "[dc]", "[where]", "[near]"], "The members, sorted by name or by RTT").returning("members").open(),
+    get("/v1/members/NAME", &[], "One member, by name or id").returning("member").open(),
+    get("/v1/neighbours", &[], "The monitored members, highest phi first").returning("members").open(),
+    get("/v1/rtt", &["[from]", "to"], "The estimated RTT between two members").returning("rtt").open(),
+    get("/v1/discovery", &["[where]", "[dc]", "[port]", "[port_attribute]", "[address_attribute]"], "The live members as Prometheus targets").returning("discovery").open(),
+    get("/v1/map", &["[prefix]", "[after]", "[limit]", "[preview]", "[allow_unsynced]"], "Up to 1000 map entries, sorted by key").returning("map").needing(Needs::Map),
+    get("/v1/map/KEY", &["[allow_unsynced]"], "All values of a map key, newest first").returning("map").needing(Needs::Map),
+    get("/v1/raw/KEY", &["[allow_unsynced]"], "The exact bytes of a map value; 409 for siblings").needing(Needs::Map),
+    get("/v1/export", &["[prefix]", "[allow_unsynced]"], "The map as JSON Lines").returning("record").needing(Needs::Sync),
+    get("/v1/watch_map", &["[prefix]", "[allow_unsynced]", "[allow_cut_off]", "[no_wait]"], "Map entries and their changes, as JSON lines").returning("map_update").needing(Needs::Map).watching(),
+    get("/v1/state", &["[prefix]", "[member]", "[after]", "[allow_unsynced]"], "A page of member state, sorted by owner id").returning("state").needing(Needs::Sync),
+    get("/v1/state/KEY", &["[member]", "[after]", "[allow_unsynced]"], "One key in the state of each member").returning("state").needing(Needs::Sync),
+    get("/v1/watch_state", &["[prefix]", "[marker]", "[allow_unsynced]", "[no_wait]"], "Member state and its changes, as JSON lines").returning("state_update").needing(Needs::Sync).watching(),
+    get("/v1/agreement/KEY", &["[allow_unsynced]"], "The live members by their value of an attribute").returning("agreement").needing(Needs::Sync).open(),
     get("/v1/events", &["[kind]", "[since]", "[after]", "[process]"], "A stream of events, as JSON lines").returning("event"),
     get("/v1/config", &[], "The configuration, without paths and commands").returning("config"),
-    get("/v1/metrics", &[], "The metrics as JSON").returning("metrics"),
-    get("/metrics", &[], "The metrics in the Prometheus text format"),
-    get("/livez", &["[verbose]"], "200 while the event loop is running, else 503").returning("probe"),
-    get("/readyz", &["[max_down]", "[unsettled]", "[verbose]"], "200 once joined and synced, else 503").returning("probe"),
+    get("/v1/metrics", &[], "The metrics as JSON").returning("metrics").open(),
+    get("/metrics", &[], "The metrics in the Prometheus text format").open(),
+    get("/livez", &["[verbose]"], "200 while the event loop is running, else 503").returning("probe").open(),
+    get("/readyz", &["[max_down]", "[unsettled]", "[verbose]"], "200 once joined and synced, else 503").returning("probe").open(),
     post("/v1/put", &["key", "value", "[policy]", "[lifetime_s]"], "Write a map key").taking(Body::Value).storing().waiting_for_disk(),
     post("/v1/raw/KEY", &[], "Write the body as a map value; takes ?ttl and ?policy").taking(Body::Raw).waiting_for_disk(),
     post("/v1/add", &["key", "by"], "Add to a counter").storing().waiting_for_disk(),
-    post("/v1/batch", &["operations"], "Write and delete several map keys atomically").taking(Body::Batch).storing().waiting_for_disk(),
-    post("/v1/import", &[], "Write the JSON Lines in the body; takes ?progress and ?allow_incomplete").returning("import").taking(Body::Import).storing(),
-    post("/v1/import/check", &[], "Check an import without writing; takes ?allow_incomplete").returning("import").taking(Body::Import),
-    post("/v1/resolve", &["key", "value"], "Replace all siblings; a null value deletes them").taking(Body::Value).storing().waiting_for_disk(),
-    post("/v1/delete", &["key"], "Delete a map key").waiting_for_disk(),
-    post("/v1/delete_prefix", &["prefix", "[all]"], "Delete the map keys with a prefix").returning("deletion").waiting_for_disk(),
+    post("/v1/batch", &["operations"], "Write and delete several map keys atomically").taking(Body::Batch).storing().waiting_for_disk().needing(Needs::MapForDeletes),
+    post("/v1/import", &[], "Write the JSON Lines in the body; takes ?progress and ?allow_incomplete").returning("import").taking(Body::Import).storing().needing(Needs::Map),
+    post("/v1/import/check", &[], "Check an import without writing; takes ?allow_incomplete").returning("import").taking(Body::Import).needing(Needs::Map),
+    post("/v1/resolve", &["key", "value"], "Replace all siblings; a null value deletes them").taking(Body::Value).storing().waiting_for_disk().needing(Needs::Map),
+    post("/v1/delete", &["key"], "Delete a map key").waiting_for_disk().needing(Needs::Map),
+    post("/v1/delete_prefix", &["prefix", "[all]"], "Delete the map keys with a prefix").returning("deletion").waiting_for_disk().needing(Needs::Sync),
     post("/v1/wait_replicated", &["peers", "[timeout_s]"], "200 once that many members hold the agent's writes, else 503 after timeout_s (5, at most 60)").returning("replication"),
     post("/v1/update_state", &["operations"], "Change the agent's member state atomically").taking(Body::Batch).storing(),
     post("/v1/set", &["key", "value"], "Set an attribute").storing().waiting_for_disk(),
     post("/v1/unset", &["key"], "Delete an attribute").waiting_for_disk(),
     post("/v1/set_many", &["changes"], "Change several attributes atomically").storing().waiting_for_disk(),
     post("/v1/broadcast", &["topic", "payload"], "Send a message to all other members"),
-    post("/v1/query", &["topic", "[payload]", "[targets]", "[timeout_s]"], "Query members and stream the answers").returning("event"),
+    post("/v1/query", &["topic", "[payload]", "[targets]", "[timeout_s]"], "Query members and stream the answers").returning("event").needing(Needs::Members),
     post("/v1/seeds", &["seeds"], "Add seeds; repeat the request to follow their outcome").returning("seeds"),
     post("/v1/leave", &["[forget]", "[wait_s]"], "Leave the cluster and stop the agent; within wait_s, 409 if the hand-over fails and 500 if the store does not close cleanly").returning("leave"),
     post("/v1/forget", &["id"], "Remove a down or departed member from all agents"),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use gossip_mio::Handle;
 use gossip_mio::gossip_core::map::{Reading, Version};
-use gossip_mio::gossip_core::{Key, Node, NodeId, Value};
+use gossip_mio::gossip_core::{Key, Node, NodeId, Readiness, Value};
 use serde_json::json;
 
 use crate::output::printable::readable;
@@ -80,6 +80,22 @@ pub(crate) fn describe_stall(holders: &[String]) -> Option<String> {
          bring {it} back, or give those keys up with gossip mark-synced on any one agent",
         holders.join(", ")
     ))
+}
+
+/// Why a node that is not synced gives no answer, and the remedy.
+pub(crate) fn unsynced_reason(node: &Node) -> (String, String) {
+    let readiness = node.readiness();
+    let error = format!("this agent is not ready ({readiness}), so it has not synced the map");
+    let remedy = match readiness {
+        Readiness::NoSeedAnswered | Readiness::SeedsUnresolved => {
+            "check the seeds with gossip status, or start the first node of a new cluster with --bootstrap"
+        }
+        Readiness::AwaitingMembers => "start the other members, or lower --expect",
+        Readiness::Leaving | Readiness::Left => "use another agent",
+        _ => "retry after gossip wait --synced",
+    };
+    let stall = describe_stall(&missing_holders(node));
+    (error, stall.unwrap_or_else(|| remedy.to_owned()))
 }
 
 /// The error for deleting a key that the node does not know, with its remedy.

@@ -1,7 +1,7 @@
 //! The status page for browsers, which uses the same API as any other client.
 //!
 //! The page itself contains no cluster data, so it is served without authentication. It prompts for
-//! the token if the API requires one.
+//! the token if the agent has one. Otherwise it says which parts a token would show.
 
 use std::io;
 
@@ -47,9 +47,10 @@ mod tests {
             assert!(!PAGE_HTML.contains(word), "{word}");
         }
         assert_eq!(PAGE_HTML.matches(NONCE_PLACEHOLDER).count(), 2);
+        let html = PAGE_HTML.replace("--http-token-file", "");
         assert_eq!(
-            PAGE_HTML.matches("http").count(),
-            PAGE_HTML.matches("http://www.w3.org/2000/svg").count() + 1
+            html.matches("http").count(),
+            html.matches("http://www.w3.org/2000/svg").count()
         );
     }
 }

@@ -1,12 +1,14 @@
 //! The read-only TCP listener for monitoring, probes and browsers.
 //!
 //! Unlike a Unix socket, TCP has no file permissions. The listener is therefore restricted to
-//! loopback by default, and can require a bearer token.
+//! loopback by default, and serves application data only to the holder of a bearer token.
 
 use std::net::SocketAddr;
 
+use crate::control::router::unrouted;
 use crate::http::message::Request;
 use crate::http::refusal::Refusal;
+use crate::http::routes;
 use crate::settings::http::Guard;
 
 impl Guard {
@@ -31,11 +33,24 @@ impl Guard {
                 401,
                 "the token is missing or wrong: send the header Authorization: Bearer TOKEN",
             ),
-            None if self.is_public || is_local(&request.host) => Ok(()),
+            None if self.is_public || is_local(&request.host) => self.admit_anyone(request),
             None => refuse(
                 403,
                 "the Host header is not local: use 127.0.0.1 or localhost, or start the agent with --http-token-file",
             ),
+        }
+    }
+
+    /// Every local user reaches the listener, so it serves only the routes that are marked as open.
+    fn admit_anyone(&self, request: &Request) -> Result<(), Refusal> {
+        match routes::find(request) {
+            Some(route) if route.is_open || self.is_dev => Ok(()),
+            Some(route) => Err(Refusal::with_remedy(
+                403,
+                format!("{} needs a token, and this agent has none", route.path),
+                "start the agent with --http-token-file and send the header Authorization: Bearer TOKEN, or use the control socket",
+            )),
+            None => Err(unrouted(request)),
         }
     }
 }
@@ -71,6 +86,7 @@ mod tests {
         let guard = Guard {
             token: None,
             is_public: false,
+            is_dev: true,
         };
         for host in [
             "",
@@ -101,6 +117,7 @@ mod tests {
         let guard = Guard {
             token: Some(TokenFile::read(file.path()).unwrap().into()),
             is_public: true,
+            is_dev: true,
         };
         let get = |target: &str, authorization: &str| {
             status(&guard, "GET", target, "node-1", authorization)

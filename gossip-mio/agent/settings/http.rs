@@ -119,6 +119,7 @@ impl Http {
         let guard = Guard {
             token: token.transpose()?.map(Arc::new),
             is_public: self.is_public(),
+            is_dev: false,
         };
         Ok(Some((address, guard)))
     }
@@ -134,7 +135,7 @@ impl Http {
     }
 
     /// Binds the listener, if HTTP is enabled.
-    pub(crate) fn open(&self) -> Result<Option<(TcpListener, Guard)>, Failure> {
+    pub(crate) fn open(&self, is_dev: bool) -> Result<Option<(TcpListener, Guard)>, Failure> {
         let Some((address, guard)) = self.check()? else {
             return Ok(None);
         };
@@ -143,7 +144,7 @@ impl Http {
                 "cannot listen on --http {address}: {e}; choose another address or port"
             ))
         })?;
-        Ok(Some((listener, guard)))
+        Ok(Some((listener, Guard { is_dev, ..guard })))
     }
 }
 
@@ -161,6 +162,8 @@ fn overlap(a: SocketAddr, b: SocketAddr) -> bool {
 pub(crate) struct Guard {
     pub(crate) token: Option<Arc<TokenFile>>,
     pub(crate) is_public: bool,
+    /// Whether all routes are open if there is no token.
+    pub(crate) is_dev: bool,
 }
 
 #[cfg(test)]

@@ -76,7 +76,7 @@ fn a_ready_agent_that_reaches_no_seed_does_not_export() {
         "1ms",
     ]);
     assert_fails(&join, 0, "use --wait");
-    assert_fails(&a.cli(&["export"]), 4, "no seed answers");
+    assert_fails(&a.cli(&["export", "--timeout=1s"]), 4, "no seed answers");
     assert!(raw(&a, "GET /v1/export HTTP/1.1\r\n\r\n").starts_with("HTTP/1.1 503"));
     assert_fails(&a.cli(&["export", "--allow-unsynced"]), 0, "may lack keys");
 }

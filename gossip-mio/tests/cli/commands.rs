@@ -132,7 +132,7 @@ fn unusual_text_is_escaped_in_one_style_everywhere() {
 
 #[test]
 fn members_are_aligned_and_filtered_with_all_attributes() {
-    let (a, address) = readable("a", &[]);
+    let (a, address) = readable("a", &["--dev"]);
     let more = [
         "--seed", &a.address, "--set", "zone=z 1", "--set", "role=db",
     ];

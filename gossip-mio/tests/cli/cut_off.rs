@@ -29,7 +29,7 @@ fn lone(seed: &UdpSocket, more: &[&str]) -> Agent {
 }
 
 #[test]
-fn a_lone_first_seed_fills_a_new_file_but_replaces_none_until_it_is_confirmed() {
+fn a_lone_bootstrap_node_fills_a_new_file_but_replaces_none_until_it_is_confirmed() {
     let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
     let a = lone(&silent, &[]);
     run(&a, "put own v");

@@ -27,14 +27,14 @@ fn follow(stream: impl Into<OwnedFd>) -> Option<BufReader<Socket>> {
 
 #[test]
 fn a_stream_turns_off_the_buffering_of_nginx() {
-    let (_a, address) = readable("a", &[]);
+    let (_a, address) = readable("a", &["--dev"]);
     let (head, _) = ask(address, "HEAD /v1/events", "");
     assert!(head.contains("\r\nX-Accel-Buffering: no\r\n"), "{head}");
 }
 
 #[test]
 fn a_half_closed_stream_continues_and_a_closed_one_frees_its_slot() {
-    let (a, address) = readable("a", &["--http-max-streams=24"]);
+    let (a, address) = readable("a", &["--dev", "--http-max-streams=24"]);
     let tcp = || follow(TcpStream::connect(address).unwrap());
     let unix = follow(UnixStream::connect(&a.socket).unwrap());
     let readers = [unix.unwrap(), tcp().unwrap()];

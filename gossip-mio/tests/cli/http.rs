@@ -66,7 +66,7 @@ fn the_tcp_listener_is_read_only() {
 /// Otherwise a supervisor would restart an agent just because it has many event subscribers.
 #[test]
 fn a_probe_is_answered_however_many_event_streams_are_open() {
-    let (a, address) = readable("a", &["--http-max-streams=24"]);
+    let (a, address) = readable("a", &["--dev", "--http-max-streams=24"]);
     let follow = || {
         let mut stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(LIMIT)).unwrap();

@@ -92,7 +92,7 @@ impl<S: Read + Write> Client<S> {
 
 #[test]
 fn pipelined_requests_are_answered_in_order_on_both_listeners() {
-    let (a, address) = readable("a", &[]);
+    let (a, address) = readable("a", &["--dev"]);
     let mut client = unix(&a);
     // The body of a refused request must not be taken for the next request.
     let hidden = request("POST /v1/raw/k", "hidden");
@@ -162,7 +162,7 @@ fn keys_and_parameters_follow_url_decoding_rules() {
 
 #[test]
 fn head_returns_the_headers_of_get_without_a_body() {
-    let (a, address) = readable("a", &[]);
+    let (a, address) = readable("a", &["--dev"]);
     assert_eq!(unix(&a).ask("POST /v1/raw/k", "value").status, 200);
     let mut client = tcp(address);
     for target in [
@@ -285,7 +285,7 @@ fn http_10_gets_no_chunks_and_keep_alive_only_on_request() {
 
 #[test]
 fn keep_alive_is_promised_up_to_the_limit_and_the_promise_is_kept() {
-    let (_a, address) = readable("a", &LOW_LIMITS);
+    let (_a, address) = readable("a", &[&LOW_LIMITS[..], &["--dev"]].concat());
     let [mut first, mut second, _] = ["keep-alive", "keep-alive", "close"].map(|expected| {
         let mut client = tcp(address);
         assert_eq!(
@@ -376,7 +376,7 @@ fn a_client_is_told_when_the_agent_runs_out_of_descriptors() {
 
 #[test]
 fn idle_streams_send_spaces_and_long_lines_stay_json() {
-    let (a, address) = readable("a", &[]);
+    let (a, address) = readable("a", &["--dev"]);
     let streams = ["events?kind=map_changed", "watch_state?prefix=k"].map(|target| {
         let mut client = tcp(address);
         client

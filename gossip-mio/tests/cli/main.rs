@@ -10,6 +10,8 @@
 mod addresses;
 mod agent;
 #[cfg(unix)]
+mod anonymous;
+#[cfg(unix)]
 mod backup;
 #[cfg(unix)]
 mod browser;
@@ -126,5 +128,7 @@ mod transfer;
 mod transports;
 #[cfg(target_os = "linux")]
 mod unprivileged;
+#[cfg(unix)]
+mod unsynced;
 mod usage;
 mod workflows;

@@ -113,7 +113,7 @@ fn a_binary_value_of_1_mib_reaches_another_agent_exactly() {
 
 #[test]
 fn a_page_of_large_values_is_bounded_and_ls_reads_on() {
-    let (a, address) = readable("a", &[]);
+    let (a, address) = readable("a", &["--dev"]);
     a.wait_for("ready", |_| true);
     for key in ["a", "b", "c"] {
         assert_eq!(post(&a, &format!("/v1/raw/{key}"), &key.repeat(MIB)).0, 200);
@@ -201,7 +201,7 @@ fn deleting_an_empty_prefix_needs_confirmation() {
 
 #[test]
 fn raw_values_are_downloads_and_oversized_bodies_get_413() {
-    let (a, address) = readable("a", &[]);
+    let (a, address) = readable("a", &["--dev"]);
     let page = "<html><b>text</b></html>";
     assert_eq!(post(&a, "/v1/raw/a/b.html?ttl=1h", page).0, 200);
     assert!(a.json(&["get", "a/b.html"])[0]["ttl_s"].is_number());

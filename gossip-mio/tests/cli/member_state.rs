@@ -13,7 +13,7 @@ use crate::schema::check;
 
 #[test]
 fn a_watch_follows_a_member_from_its_first_key_until_it_leaves() {
-    let (a, address) = readable("a", &[]);
+    let (a, address) = readable("a", &["--dev"]);
     let b = ready("b", &["--seed", &a.address]);
     let mut stream = TcpStream::connect(address).unwrap();
     stream

@@ -119,8 +119,8 @@ fn a_malformed_fingerprint_is_not_quoted() {
 fn reads_say_that_the_agent_is_not_synced() {
     let seed = UdpSocket::bind("127.0.0.1:0").unwrap();
     let a = Agent::start("a", &["--seed", &seed.local_addr().unwrap().to_string()]);
-    assert_fails(&a.cli(&["get", "k"]), 1, "not synced");
-    assert_fails(&a.cli(&["ls"]), 0, "not synced");
+    assert_fails(&a.cli(&["get", "k", "--allow-unsynced"]), 1, "not synced");
+    assert_fails(&a.cli(&["ls", "--allow-unsynced"]), 0, "not synced");
 }
 
 #[test]

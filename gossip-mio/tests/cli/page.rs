@@ -40,7 +40,7 @@ fn enter(browser: &mut Browser, id: &str, text: &str) {
 
 #[test]
 fn the_page_allows_only_scripts_with_a_fresh_nonce() {
-    let (_a, address) = readable("a", &[]);
+    let (_a, address) = readable("a", &["--dev"]);
     let (head, page) = ask(address, "GET /", "");
     let policy = head
         .lines()
@@ -64,7 +64,7 @@ fn the_page_allows_only_scripts_with_a_fresh_nonce() {
 #[test]
 #[ignore = "requires chromium"]
 fn the_page_follows_a_killed_member_and_a_restarted_agent() {
-    let (a, address) = readable("a", &[]);
+    let (a, address) = readable("a", &["--dev"]);
     let seed = ["--seed", &a.address];
     let (_b, c) = (Agent::start("b", &seed), Agent::start("c", &seed));
     let browser = &mut open(address);
@@ -85,7 +85,7 @@ fn the_page_follows_a_killed_member_and_a_restarted_agent() {
     drop(a);
     shows(browser, "error", "No response from the agent");
     shows(browser, "error", "The data below is from");
-    let _again = Agent::start("again", &["--http", &address.to_string()]);
+    let _again = Agent::start("again", &["--dev", "--http", &address.to_string()]);
     shows(browser, "name", "again");
     shows(browser, "events", "started again");
     assert_eq!(is_visible(browser, "error"), false);
@@ -96,7 +96,7 @@ fn the_page_follows_a_killed_member_and_a_restarted_agent() {
 fn the_page_shows_markup_as_text() {
     let (name, key, value) = ("<i>n</i>", "<u>k</u>", "<img src=x onerror=alert(1)>");
     let pair = format!("{key}={value}");
-    let (a, address) = readable(name, &["--set", &pair, "--datacenter", "<s>d</s>"]);
+    let (a, address) = readable(name, &["--dev", "--set", &pair, "--datacenter", "<s>d</s>"]);
     let _b = Agent::start("<b>\u{202e}", &["--seed", &a.address, "--set", &pair]);
     assert!(a.cli(&["put", &pair]).status.success());
     let browser = &mut open(address);
@@ -124,7 +124,7 @@ fn the_page_shows_markup_as_text() {
 
 #[test]
 fn a_page_of_the_map_has_at_most_the_requested_keys() {
-    let (a, address) = readable("a", &[]);
+    let (a, address) = readable("a", &["--dev"]);
     for pair in ["a=1", "b=2", "c=3"] {
         assert!(a.cli(&["put", pair]).status.success());
     }
@@ -141,7 +141,7 @@ fn a_page_of_the_map_has_at_most_the_requested_keys() {
 #[test]
 #[ignore = "requires chromium"]
 fn the_page_lists_members_first_and_pages_through_the_map() {
-    let (mut a, address) = readable("a", &["--stdin"]);
+    let (mut a, address) = readable("a", &["--dev", "--stdin"]);
     let browser = &mut open(address);
     shows(browser, "map-range", "The map is empty.");
     // These characters have a meaning in a query string.
@@ -185,7 +185,7 @@ fn the_page_lists_members_first_and_pages_through_the_map() {
 #[test]
 #[ignore = "requires chromium"]
 fn the_page_shows_no_status_until_it_has_data() {
-    let (_a, address) = readable("a", &[]);
+    let (_a, address) = readable("a", &["--dev"]);
     let browser = &mut Browser::open("about:blank");
     // The request for the members stays pending until the test rejects it.
     let source = "const real = fetch; window.fetch = (path, options) => \
@@ -238,8 +238,23 @@ fn the_page_shows_no_data_without_the_token() {
 
 #[test]
 #[ignore = "requires chromium"]
-fn the_page_shows_the_version_the_encryption_ttls_and_binary_values() {
+fn the_page_of_an_agent_without_a_token_follows_the_members_and_says_what_it_lacks() {
     let (a, address) = readable("a", &[]);
+    assert!(a.cli(&["put", "colour=magenta"]).status.success());
+    let browser = &mut open(address);
+    shows(browser, "map-range", "With a token");
+    shows(browser, "events-locked", "--http-token-file");
+    let _b = Agent::start("b", &["--seed", &a.address]);
+    shows(browser, "members-range", "2 of 2");
+    assert_eq!(is_visible(browser, "error"), false);
+    let leaks = browser.evaluate("document.body.textContent.includes('magenta')");
+    assert_eq!(leaks, false);
+}
+
+#[test]
+#[ignore = "requires chromium"]
+fn the_page_shows_the_version_the_encryption_ttls_and_binary_values() {
+    let (a, address) = readable("a", &["--dev"]);
     a.json(&["put", "lease=v", "--ttl", "210m"]);
     let record = br#"{"key":"raw","value":{"hex":"ff00"}}"#;
     assert!(a.piped(&["import", "-"], record).status.success());
@@ -257,7 +272,7 @@ fn the_page_shows_the_version_the_encryption_ttls_and_binary_values() {
 #[test]
 #[ignore = "requires chromium"]
 fn the_page_sends_its_requests_under_its_own_path_prefix() {
-    let (_a, address) = readable("a", &[]);
+    let (_a, address) = readable("a", &["--dev"]);
     let browser = &mut open(address);
     shows(browser, "members", "this");
     browser.evaluate("history.pushState(null, '', '/proxy/')");
@@ -267,7 +282,7 @@ fn the_page_sends_its_requests_under_its_own_path_prefix() {
 #[test]
 #[ignore = "requires chromium"]
 fn the_page_shows_member_state_against_its_limit() {
-    let (a, address) = readable("a", &[]);
+    let (a, address) = readable("a", &["--dev"]);
     let b = crate::state_use::owner("<i>b</i>", 2000, &a);
     let browser = &mut open(address);
     shows(browser, "usage", "<i>b</i>1.9 kB of 2.0 kB");

@@ -48,7 +48,7 @@ fn clients_write_read_stream_and_leave() {
 
 #[test]
 fn the_http_listener_serves_probes_and_refuses_changes() {
-    let a = Agent::start("a", &["--http", "127.0.0.1:0"]);
+    let a = Agent::start("a", &["--dev", "--http", "127.0.0.1:0"]);
     run(&a, "wait --ready");
     let found = a.json(&["status", "--timeout", "40s"]);
     let address = found["http"].as_str().unwrap();

@@ -29,7 +29,6 @@ fn an_agent_with_a_wrong_key_cluster_or_seed_port_is_not_ready() {
     ] {
         let (a, http) = readable("a", arguments);
         assert_eq!(a.wait_for("joined", |_| true)["cause"], "no_answer");
-        a.wait_for("map_synced", |_| true);
 
         let status = a.json(&["status"]);
         assert_eq!(status["readiness"], "no_seed_answered");
@@ -49,10 +48,10 @@ fn an_agent_with_a_wrong_key_cluster_or_seed_port_is_not_ready() {
             assert_eq!(wait.status.code(), Some(4));
             assert!(stderr(&wait).contains("no seed"), "{wait:?}");
         }
-        let kinds = "--kind=joined,map_synced";
-        let events = done(&a, &["events", "--since=1h", "--count=2", kinds]);
+        let kinds = "--kind=joined";
+        let events = done(&a, &["events", "--since=1h", "--count=1", kinds]);
         assert!(events.contains("use --bootstrap"), "{events}");
-        assert!(!events.contains("full copy"), "{events}");
+        assert!(a.logged("map_synced").is_empty());
     }
 }
 
@@ -62,7 +61,7 @@ fn an_agent_that_finds_its_cluster_late_becomes_ready_with_the_map() {
     done(&a, &["put", "color=blue"]);
     let (_socket, silent) = silent_seed();
     let b = Agent::start("b", &["--seed", &silent]);
-    b.wait_for("map_synced", |_| true);
+    b.wait_for("joined", |_| true);
     done(&b, &["join", &a.address]);
     b.wait_for("ready", |_| true);
     assert_eq!(done(&b, &["get", "color"]).trim(), "blue");
@@ -76,7 +75,10 @@ fn an_agent_waits_for_a_dead_holder_until_the_operator_overrides_it() {
     done(&a, &["put", "large", &value]);
     // The map does not fit, so the transfer is still unfinished when the holder dies.
     let small = File::new("readiness-small", "[protocol]\nmax_map = 16384");
-    let (b, http) = readable("b", &["--seed", &a.address, "--config", small.path()]);
+    let (b, http) = readable(
+        "b",
+        &["--dev", "--seed", &a.address, "--config", small.path()],
+    );
     b.wait_for("map_overflow", |_| true);
     a.signal("-KILL");
     assert_eq!(b.wait_for("map_sync_stalled", |_| true)["name"], "a");
@@ -98,15 +100,18 @@ fn an_agent_waits_for_a_dead_holder_until_the_operator_overrides_it() {
         let text = stdout(&output) + &stderr(&output);
         assert!(text.contains("gossip mark-synced"), "{command:?}: {text}");
     }
-    assert_eq!(b.cli(&["export"]).status.code(), Some(4));
+    assert_eq!(b.cli(&["export", "--timeout=1s"]).status.code(), Some(4));
     done(&b, &["export", "--allow-unsynced"]);
-    let counter = b.piped(&["import", "-"], br#"{"key":"n","counter":1}"#);
+    let counter = b.piped(
+        &["import", "-", "--allow-unsynced", "--timeout=1s"],
+        br#"{"key":"n","counter":1}"#,
+    );
     assert!(stderr(&counter).contains("not synced"), "{counter:?}");
 
     done(&b, &["mark-synced"]);
     done(&b, &["wait", "--ready", "--synced"]);
     // The agent is synced now, but still cut off.
-    assert!(stderr(&b.cli(&["export"])).starts_with("error: no seed answers"));
+    assert!(stderr(&b.cli(&["export", "--timeout=1s"])).starts_with("error: no seed answers"));
     let c = Agent::start("c", &[]);
     done(&b, &["join", "--wait", "--timeout", "40s", &c.address]);
     done(&b, &["wait", "--synced", "--timeout", "40s"]);

@@ -40,7 +40,7 @@ fn every_response_matches_the_schema() {
         "--set",
         "role=db",
     ];
-    let (a, address) = readable("a", &[&keys[..], &more].concat());
+    let (a, address) = readable("a", &[&keys[..], &more, &["--dev"]].concat());
     let seed = ["--seed", a.address.as_str()];
     let start = |name: &str| {
         let agent = Agent::start(name, &[&keys[..], &seed].concat());

@@ -112,13 +112,19 @@ fn reads_say_whether_the_agent_is_synced_and_the_marker_waits_for_it() {
     let mut watch = Response::get(&a, "/v1/watch_state?marker");
     assert_header(false);
     run(&a, "state put k=v");
-    assert!(watch.chunk().contains("snapshot"));
+    run(&a, "state put k=w");
     run(&a, "mark-synced");
+    // The watch has sent nothing before the sync.
+    let first = watch.chunk();
+    assert!(
+        first.contains("snapshot") && first.contains(r#""w""#),
+        "{first}"
+    );
     let marker = std::iter::repeat_with(|| watch.chunk()).find(|line| !line.contains("owner"));
     check("state_marker", &marker.unwrap().parse().unwrap());
     assert_header(true);
     assert_eq!(run(&a, "state watch none/ --marker --count 1"), "synced\n");
-    assert!(run(&a, "state watch --marker --count 2").ends_with("k = v\nsynced\n"));
+    assert!(run(&a, "state watch --marker --count 2").ends_with("k = w\nsynced\n"));
 }
 
 #[test]

@@ -317,21 +317,16 @@ impl Line {
         Self::new("ready", "ready", Tone::Good).with_details("this node is ready to serve")
     }
 
-    /// Rewords a `joined` or `map_synced` line as "not ready" if the node has not found its
-    /// cluster. Such a node emits these events too.
+    /// Rewords a `joined` line as "not ready" if the node has not found its cluster. Such a node
+    /// emits this event too.
     pub(crate) fn qualified_by(mut self, readiness: Readiness) -> Self {
-        use Readiness::{NoSeedAnswered, SeedsUnresolved, Syncing};
-        let (label, details) = match (self.event, readiness) {
-            ("joined", NoSeedAnswered | SeedsUnresolved) => (
-                "not ready",
-                format!("{readiness}; retrying. If this is the first node, use --bootstrap"),
-            ),
-            ("map_synced", NoSeedAnswered | SeedsUnresolved | Syncing) => {
-                ("not ready", "waiting for the cluster's shared map".into())
-            }
-            _ => return self,
-        };
-        (self.label, self.tone) = (label, Tone::Doubt);
+        use Readiness::{NoSeedAnswered, SeedsUnresolved};
+        if self.event != "joined" || !matches!(readiness, NoSeedAnswered | SeedsUnresolved) {
+            return self;
+        }
+        let details = format!("{readiness}; retrying. If this is the first node, use --bootstrap");
+        self.label = "not ready";
+        self.tone = Tone::Doubt;
         self.at(Level::Warn).with_details(details)
     }
 

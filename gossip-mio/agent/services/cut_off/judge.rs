@@ -1,7 +1,7 @@
 //! Decides, without I/O, what an agent may publish to mirrors, rules and discovery.
 //!
-//! Until the agent has found its cluster, it knows too little, and withholds its view. From then on
-//! it always publishes, and [`Losses`] keeps a partition from emptying a list.
+//! An agent that is ready alone withholds its view while it expects members that it has not met.
+//! From then on it always publishes, and [`Losses`] keeps a partition from emptying a list.
 
 use std::fmt::{self, Display, Formatter};
 use std::time::{Duration, Instant};
@@ -14,7 +14,8 @@ use super::losses::{Filter, Losses, LostSet};
 /// The gossip intervals in which peers find an agent that has restarted or reconnected.
 const CONTACT_INTERVALS: u32 = 3;
 
-/// The longest that an agent without seeds delays an empty state, whatever its interval.
+/// The longest that an agent without seeds delays an empty state, whatever its interval. With
+/// `bootstrap`, it is ready before its peers can have found it.
 const MAX_START_DELAY: Duration = Duration::from_secs(3);
 
 /// Why the agent does not publish its plain view.
@@ -67,6 +68,7 @@ pub(super) struct Facts {
     now: Instant,
     readiness: Readiness,
     is_synced: bool,
+    pub(super) has_cluster_map: bool,
     has_keys: bool,
     /// Whether the seeds or the previous run name other members.
     pub(super) expects_peers: bool,
@@ -166,6 +168,7 @@ impl Judge {
             now,
             readiness: node.readiness(),
             is_synced: node.is_map_synced(),
+            has_cluster_map: node.has_cluster_map(),
             has_keys: metrics.map_keys > 0,
             expects_peers: false,
             has_met_peer: others().any(has_log),
@@ -224,11 +227,9 @@ impl Judge {
     /// doubt: a service that registers itself at boot would replace all others.
     pub(super) fn map(&self, facts: &Facts) -> Option<Doubt> {
         match self.phase {
+            _ if self.has_stored_map && facts.has_cluster_map => None,
             _ if !facts.is_synced => Some(Doubt::Unready),
-            _ if self.has_stored_map => None,
             Phase::Unmet => Some(Doubt::Unmet),
-            // A node whose seeds never answered counts as synced once it leaves.
-            Phase::Starting if !facts.readiness.is_ready() => Some(Doubt::Unready),
             Phase::Starting if facts.expects_peers || !facts.has_keys => Some(Doubt::Settling),
             _ => None,
         }
@@ -309,11 +310,12 @@ mod tests {
     struct Agent(Judge, Facts);
 
     impl Agent {
-        fn first_seed(stored_keys: u64) -> Self {
+        fn bootstrapped(stored_keys: u64) -> Self {
             let facts = Facts {
                 now: Instant::now(),
                 readiness: Readiness::Ready,
                 is_synced: true,
+                has_cluster_map: true,
                 has_keys: stored_keys > 0,
                 expects_peers: true,
                 has_met_peer: false,
@@ -327,7 +329,7 @@ mod tests {
         }
 
         fn restarted(&self) -> Self {
-            let mut agent = Self::first_seed(0);
+            let mut agent = Self::bootstrapped(0);
             agent.0.restore(self.0.to_save().unwrap_or_default(), false);
             agent
         }
@@ -351,12 +353,12 @@ mod tests {
     }
 
     #[test]
-    fn a_lone_first_seed_serves_only_a_stored_map() {
+    fn a_lone_bootstrap_node_serves_only_a_stored_map() {
         assert_eq!(
-            Agent::first_seed(1).waits(),
+            Agent::bootstrapped(1).waits(),
             [None, Some(Unmet), Some(Unmet)]
         );
-        let mut agent = Agent::first_seed(0);
+        let mut agent = Agent::bootstrapped(0);
         assert_eq!(agent.waits(), [Some(Unmet); 3]);
         assert_eq!(agent.after(|it| it.has_keys = true), [Some(Unmet); 3]);
         assert_eq!(agent.meets_peer(), [None, Some(Settling), Some(Settling)]);
@@ -364,14 +366,27 @@ mod tests {
     }
 
     #[test]
+    fn an_unready_agent_serves_a_stored_map_and_no_members() {
+        let doubts = Agent::bootstrapped(1).after(|it| {
+            it.readiness = Readiness::NoSeedAnswered;
+            it.is_synced = false;
+        });
+        assert_eq!(doubts, [None, Some(Unready), Some(Unready)]);
+    }
+
+    #[test]
     fn an_agent_that_leaves_without_having_joined_serves_nothing() {
-        let doubts = Agent::first_seed(0).after(|it| it.readiness = Readiness::Leaving);
+        let doubts = Agent::bootstrapped(0).after(|it| {
+            it.readiness = Readiness::Leaving;
+            it.is_synced = false;
+            it.has_cluster_map = false;
+        });
         assert_eq!(doubts, [Some(Unready); 3]);
     }
 
     #[test]
     fn an_agent_without_seeds_delays_only_empty_states() {
-        let mut agent = Agent::first_seed(0);
+        let mut agent = Agent::bootstrapped(0);
         let doubts = agent.after(|it| it.expects_peers = false);
         assert_eq!(doubts, [Some(Settling), None, Some(Settling)]);
         assert_eq!(agent.after(|it| it.has_keys = true)[0], None);
@@ -381,7 +396,7 @@ mod tests {
 
     #[test]
     fn a_confirmation_outlasts_restarts_until_the_agent_meets_a_member() {
-        let mut agent = Agent::first_seed(0);
+        let mut agent = Agent::bootstrapped(0);
         agent.0.confirm();
         let mut agent = agent.restarted().restarted();
         assert_eq!(agent.after(|_| ()), [Some(Settling); 3]);

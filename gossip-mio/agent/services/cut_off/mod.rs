@@ -1,6 +1,8 @@
 //! Keeps an agent that may be cut off from emptying a consumer's mirror or pool.
 //!
-//! Readiness cannot do that: a first seed is ready on its own, and a ready agent stays ready.
+//! Readiness leaves three gaps. An agent with `bootstrap` is ready alone, as is one without seeds
+//! that no member has called, and a ready agent stays ready.
+//!
 //! This module connects the decisions of [`judge`] to the node, the disk and the log.
 
 mod datacenters;
@@ -129,10 +131,14 @@ impl CutOff {
         self.state().affected.take_if(is_dropped);
     }
 
-    /// Whether a new watch of the map would wait for a peer although the agent is ready.
+    /// Whether a new watch of the map would wait for a peer although the agent answers reads.
     pub(crate) fn is_map_withheld(&self) -> bool {
         let (state, facts) = self.observe();
-        state.judge.map(&facts) == Some(Doubt::Unmet)
+        match state.judge.map(&facts) {
+            Some(Doubt::Unmet) => true,
+            Some(Doubt::Unready) => facts.has_cluster_map,
+            _ => false,
+        }
     }
 
     /// Why a consumer does not get the agent's plain view, if that may need an operator.
@@ -203,8 +209,9 @@ impl CutOff {
         let mut state = self.state();
         let mut facts = (self.handle).read(|node| state.judge.sample(Instant::now(), node));
         // Seeds are read second, so that they include the names whose lookup made the node ready.
-        facts.expects_peers =
-            state.missing_members > 0 || state.judge.is_searching() && self.has_other_seeds();
+        // Without `bootstrap`, readiness itself waits for them.
+        let awaits_seeds = self.bootstraps && state.judge.is_searching() && self.has_other_seeds();
+        facts.expects_peers = state.missing_members > 0 || awaits_seeds;
         if state.judge.handle_facts(&facts) {
             // This fails only if the node has stopped.
             let _ = self.handle.command(Command::MarkSynced);
@@ -221,17 +228,15 @@ impl CutOff {
         live.iter().any(filter)
     }
 
-    /// Whether a node that has joined has seeds besides itself.
+    /// Whether the node has seeds besides itself.
     fn has_other_seeds(&self) -> bool {
         let (seeds, own) = self.handle.read(|node| {
             let own = node.member(node.id()).map(|own| own.address());
             (node.seeds().to_vec(), own)
         });
         let local = self.handle.local_addr();
-        // A lone node with one seed has joined only if that leads back to it, maybe through NAT.
-        let may_differ = seeds.len() > 1 || self.bootstraps;
         let is_other = |seed| Some(seed) != own && !receives_at(local, seed);
-        may_differ && seeds.into_iter().any(is_other) || !self.handle.faults().unresolved.is_empty()
+        seeds.into_iter().any(is_other) || !self.handle.faults().unresolved.is_empty()
     }
 }
 

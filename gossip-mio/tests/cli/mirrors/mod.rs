@@ -46,14 +46,14 @@ enum Fault {
     Partition,
     SlowReaders,
     Restart,
-    /// The followed agent restarts as the first seed, before its network works.
-    FirstSeedRestart,
+    /// The followed agent restarts with `--bootstrap`, before its network works.
+    BootstrapRestart,
     Move,
     /// A move, while the pool's program fails.
     FailingReload,
 }
 
-/// How long a restarted first seed stays cut off: enough for every reader to reconnect.
+/// How long a restarted agent stays cut off: enough for every reader to reconnect.
 const OUTAGE: Duration = Duration::from_secs(2);
 
 struct World {
@@ -121,12 +121,20 @@ impl World {
 
     fn start_followed(&mut self, seeds: &[usize]) {
         let own = self.relay.address(FOLLOWED).to_string();
+        let bootstrap = format!("--bootstrap={}", seeds.contains(&FOLLOWED));
         let seeds: Vec<_> = seeds
             .iter()
             .map(|node| format!("--seed={}", self.relay.address(*node)))
             .collect();
         let (rules, socket) = (self.path("rules.toml"), self.path("socket"));
-        let mut network = vec!["--advertise", &own, "--http", &self.http];
+        let mut network = vec![
+            "--dev",
+            &bootstrap,
+            "--advertise",
+            &own,
+            "--http",
+            &self.http,
+        ];
         network.extend(seeds.iter().map(String::as_str));
         let flags = [&network[..], &["--config", &rules, "--socket", &socket]].concat();
         let mut command = Command::new(GOSSIP);
@@ -243,7 +251,7 @@ impl World {
                 self.write(("", 0));
                 self.start_followed(&[WRITER]);
             }
-            Fault::FirstSeedRestart => {
+            Fault::BootstrapRestart => {
                 self.followed = None;
                 self.relay.isolate(Some(FOLLOWED));
                 self.start_followed(&[FOLLOWED, WRITER]);
@@ -347,7 +355,7 @@ fn mirrors_on_watches_equal_their_node_after_every_fault() {
         }
     });
     let samples = ["http", "cli"].map(|file| Samples::start(world.path(file)));
-    let more = [Fault::FirstSeedRestart, Fault::Move, Fault::FailingReload];
+    let more = [Fault::BootstrapRestart, Fault::Move, Fault::FailingReload];
     world.survive_faults(
         MIRRORED,
         &["http", "cli", "handler", "library"],
