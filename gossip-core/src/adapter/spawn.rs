@@ -192,7 +192,8 @@ impl Config {
         Ok(node)
     }
 
-    /// Creates the node like [`Config::node`], from its stored records. See [`Node::restore`].
+    /// Creates the node like [`Config::node`], from its stored records. See [`Node::restore`], and
+    /// [`Node::moved_from`] for a node at a new address.
     ///
     /// # Errors
     /// As [`Config::node`], and [`SpawnError::Restore`].
@@ -205,6 +206,7 @@ impl Config {
     ) -> Result<Node, SpawnError> {
         let (settings, identity) = self.parts(local)?;
         let mut node = Node::restore(settings, identity, random, Instant::ORIGIN, wall, records)?;
+        node.forget_members_if_moved(self.bind);
         self.prepare(&mut node)?;
         Ok(node)
     }

@@ -27,6 +27,10 @@ const ADDRESS_SCAN_INTERVALS: u32 = 10;
 /// plus one more for each known member.
 const MAX_UNSEEN_STORED_MEMBERS: usize = 64;
 
+/// The lowest port that Linux, macOS and Windows pick for a socket that is bound to port 0.
+#[cfg(feature = "std")]
+const MIN_EPHEMERAL_PORT: u16 = 32_768;
+
 /// The size from which delaying a batch costs memory and saves little.
 #[cfg(feature = "map")]
 const URGENT_BATCH_BYTES: usize = 4 << 20;
@@ -104,6 +108,41 @@ impl Node {
         }
         node.stored = Some(Box::new(stored));
         Ok(node)
+    }
+
+    /// Forgets the stored members if this node was just restored at another address and has no
+    /// seeds (rule K5). `bind` is the configured address.
+    ///
+    /// The store may be a copy, whose writes must not reach the original cluster. A node that has
+    /// really moved looks the same, but its members can still call it, and a seed leads it back.
+    #[cfg(feature = "std")]
+    pub(crate) fn forget_members_if_moved(&mut self, bind: SocketAddr) {
+        let (config, new) = (&self.env.config, self.env.address);
+        let Some(stored) = &mut self.stored else {
+            return;
+        };
+        let Some(old) = stored.addresses.get(&self.env.own_id).copied() else {
+            return;
+        };
+        let has_seeds = !config.seeds.is_empty() || config.seeds_to_come;
+        let is_port_picked_again = bind.port() == 0 && old.port() >= MIN_EPHEMERAL_PORT;
+        let keeps_port = old.port() == new.port() || is_port_picked_again;
+        let has_moved = old.ip().to_canonical() != new.ip().to_canonical() || !keeps_port;
+        if has_moved && !has_seeds && stored.addresses.len() > 1 {
+            for id in stored.addresses.keys() {
+                self.removal.removed_addresses.forget(*id);
+            }
+            stored.moved_from = Some(old);
+        }
+    }
+
+    /// The address in this node's store, if an adapter has started it at another one without seeds.
+    ///
+    /// The store may then be a copy, so the node has forgotten its members. It rejoins their cluster
+    /// only if one of them calls it, or if it gets a seed.
+    #[must_use]
+    pub fn moved_from(&self) -> Option<SocketAddr> {
+        self.stored.as_ref()?.moved_from
     }
 
     /// Returns the changes to store since the last call. `None` if there are none, or if the node
@@ -234,7 +273,11 @@ impl Node {
     fn store_addresses(&self, stored: &mut Stored, batch: &mut StoreBatch) {
         let table = &self.members.table;
         let mut unknown = 0_usize;
-        let max = table.len().saturating_add(MAX_UNSEEN_STORED_MEMBERS);
+        // The batch that stores the new address drops the members, or the next start would call them.
+        let max = match stored.moved_from {
+            Some(_) => 0,
+            None => table.len().saturating_add(MAX_UNSEEN_STORED_MEMBERS),
+        };
         stored.addresses.retain(|id, _| {
             let keep = table.get(*id).map_or_else(
                 || {
