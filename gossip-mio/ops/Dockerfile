@@ -7,15 +7,14 @@ RUN apk add --no-cache musl-dev
 WORKDIR /source
 COPY . .
 RUN cargo build --profile dist --locked -p gossip-mio --features cli --bin gossip \
- && mkdir -p /root-of-image/run/gossip \
+ && mkdir -p /root-of-image/run/gossip /root-of-image/var/lib/gossip \
  && cp target/dist/gossip /root-of-image/gossip
 
 FROM scratch
-# The agent creates its control socket in /run/gossip, so it must own that directory.
+# The agent must own /run/gossip for its control socket. A new named volume at /var/lib/gossip
+# inherits the owner of that directory.
 COPY --from=build --chown=65532:65532 /root-of-image/ /
 USER 65532:65532
-# Keeps values and payloads out of the log.
-ENV GOSSIP_LOG_REDACT=true
 EXPOSE 7946/udp 7946/tcp 7980/tcp
 HEALTHCHECK CMD ["/gossip", "check", "--live"]
 STOPSIGNAL SIGTERM

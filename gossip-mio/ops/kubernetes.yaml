@@ -1,13 +1,14 @@
 # Three agents that discover each other through their pods' DNS names:
+#   gossip keygen keys
+#   kubectl create secret generic gossip-keys --from-file=keys
 #   kubectl create configmap gossip --from-literal=cluster=NAME
 #   kubectl apply --server-side --force-conflicts -f kubernetes.yaml
 #   kubectl exec gossip-0 -- /gossip members
 #
-# As shipped, this is for a trial only. For production, add a Secret for --key-file, a volume for
-# --state, and a NetworkPolicy or --http-token-file. See docs/operations/containers.md.
+# Do not apply this over a running StatefulSet that has no volume claim or no key. Follow the steps
+# in docs/operations/containers.md.
 #
-# Give each cluster its own NAME, or two can merge when a pod address is reused. If yours already
-# runs without a name, leave NAME empty: pods with a new name start with an empty map.
+# A cluster cannot be renamed. If yours already runs without a name, leave NAME empty.
 #
 # A client-side apply merges ports by number alone, so an update can drop those of 7946.
 ---
@@ -36,7 +37,7 @@ spec:
     - name: http
       port: 7980
 ---
-# For HTTP clients. It leaves out unready pods, whose map may still be empty.
+# For HTTP clients. It leaves out unready pods.
 apiVersion: v1
 kind: Service
 metadata:
@@ -50,7 +51,7 @@ spec:
     - name: http
       port: 7980
 ---
-# The map is only in memory, so a drain must wait until the previous pod's replacement has synced.
+# A drain waits until the previous pod's replacement has synced, so that the cluster stays ready.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -72,7 +73,7 @@ metadata:
 spec:
   serviceName: gossip
   replicas: 3
-  # A pod that waits for its peers must not block them from starting.
+  # No pod is ready without a peer, so none may block the others from starting.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -119,13 +120,14 @@ spec:
             - --cluster=$(CLUSTER_NAME)
             # For IPv6 pods: --bind=[$(POD_IP)]:7946 and, below, --http=[::]:7980
             - --bind=$(POD_IP):7946
-            # Only the first listed seed is ready on its own. The others need a peer.
+            # Any two pods form the cluster. For a single replica, keep only the first seed.
             - --seed=gossip-0.gossip:7946
             - --seed=gossip-1.gossip:7946
             - --seed=gossip-2.gossip:7946
+            - --key-file=/etc/gossip/keys
+            - --state=/var/lib/gossip
             - --socket=/run/gossip/agent.sock
-            # Anyone who can reach the pods can read the agents' data. Restrict access with a
-            # NetworkPolicy or --http-token-file.
+            # Serves probes, metrics and members. Values of the map need --http-token-file.
             - --http=0.0.0.0:7980
             - --http-public
             - --json
@@ -144,13 +146,6 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
-            # Tolerates a pause of 4 s, as on a busy node. A crash is detected about 2 s later.
-            # It counts intervals: use 1.75 with the preset low_traffic, and remove it with wan.
-            - name: GOSSIP_PROTOCOL_ACCEPTABLE_PAUSE
-              value: "3.5"
-            # Keeps values and payloads out of the log.
-            - name: GOSSIP_LOG_REDACT
-              value: "true"
             - name: GOSSIP_SOCKET
               value: /run/gossip/agent.sock
           ports:
@@ -197,7 +192,23 @@ spec:
           volumeMounts:
             - name: run
               mountPath: /run/gossip
+            - name: keys
+              mountPath: /etc/gossip
+            - name: state
+              mountPath: /var/lib/gossip
       volumes:
         - name: run
           emptyDir:
             medium: Memory
+        - name: keys
+          secret:
+            secretName: gossip-keys
+            defaultMode: 0440
+  volumeClaimTemplates:
+    - metadata:
+        name: state
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            storage: 1Gi

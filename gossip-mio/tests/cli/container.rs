@@ -5,7 +5,7 @@ use std::process::Command;
 
 use conformance::testkit::in_namespace;
 
-use crate::agent::{Agent, cluster, gossip, output};
+use crate::agent::{Agent, cluster, gossip};
 use crate::http::ask;
 
 const MANIFEST: &str = include_str!("../../ops/kubernetes.yaml");
@@ -47,52 +47,46 @@ fn the_manifest_limits_evictions_and_has_a_service_of_ready_pods() {
 }
 
 #[test]
-fn each_example_has_what_the_doctor_requires_or_is_marked_as_a_trial() {
+fn each_example_has_a_key_a_store_and_three_seeds() {
     let page = page("containers.md");
     let (docker, _) = page.split_once("## Kubernetes").unwrap();
     let examples = Vec::from_iter(docker.split("\n**").skip(1).chain([MANIFEST]));
     assert_eq!(examples.len(), 4);
     for example in examples {
         let counts = ["--key-file", "--state", "--seed"].map(|flag| example.matches(flag).count());
-        assert!(
-            counts == [1, 1, 3] || example.contains("for a trial only"),
-            "{example}"
-        );
+        assert_eq!(counts, [1, 1, 3], "{example}");
     }
+    for volume in ["mountPath: /etc/gossip", "mountPath: /var/lib/gossip"] {
+        assert!(MANIFEST.contains(volume), "{volume}");
+    }
+    assert!(MANIFEST.contains("volumeClaimTemplates:"));
 }
 
-/// The simulator's tests show that this tolerance outlasts a pause of 4 s.
+/// A setting that our own deployments need is a wrong default.
 #[test]
-fn the_shipped_deployments_have_the_pause_tolerance_of_the_tolerant_preset() {
-    const VARIABLE: &str = "GOSSIP_PROTOCOL_ACCEPTABLE_PAUSE";
-    let pause = gossip_core::Config::lan().acceptable_pause;
-
+fn the_shipped_deployments_override_no_default_for_safety() {
     let containers = page("containers.md");
-    let agents = containers.matches("agent --name").count();
-    let count = |setting: String| containers.matches(&setting).count();
-    let docker = count(format!("-e {VARIABLE}={pause} "));
-    let compose = count(format!("{VARIABLE}: \"{pause}\"\n"));
-    assert_eq!(docker + compose, agents);
-    let manifest = Vec::from_iter(MANIFEST.split_whitespace()).join(" ");
-    assert!(manifest.contains(&format!("- name: {VARIABLE} value: \"{pause}\"")));
-    let mut command = gossip(&[]);
-    command.env(VARIABLE, pause.to_string());
-    let config = Agent::spawn(command, "1s", "a", &[])
-        .control
-        .get("/v1/config");
-    assert_eq!(config["protocol"]["acceptable_pause"], pause);
-
     let deployment = page("deployment.md");
-    let (_, sample) = deployment.split_once("```toml\n").unwrap();
-    let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&file, sample.split_once("```").unwrap().0).unwrap();
-    let printed = output(&["config", "print", file.path().to_str().unwrap()]);
-    let printed = String::from_utf8(printed.stdout).unwrap();
-    let expected = format!("acceptable_pause = {pause}\n");
-    assert!(printed.contains(&expected), "{printed}");
-
-    // A variable would override the user's file.
-    assert!(!include_str!("../../ops/gossip.service").contains(VARIABLE));
+    let (_, file) = deployment.split_once("```toml\n").unwrap();
+    for shipped in [
+        containers.split_once("## Kubernetes").unwrap().0,
+        file.split_once("```").unwrap().0,
+        MANIFEST,
+        include_str!("../../ops/Dockerfile"),
+        include_str!("../../ops/gossip.service"),
+    ] {
+        let shipped = shipped.to_lowercase().replace('-', "_");
+        for setting in [
+            "acceptable_pause",
+            "redact",
+            "[ready]",
+            "bootstrap",
+            "allow_plaintext",
+            "in_memory",
+        ] {
+            assert!(!shipped.contains(setting), "{setting} in {shipped}");
+        }
+    }
 }
 
 /// A client-side apply confuses the UDP and TCP ports, which have the same number.

@@ -1,4 +1,4 @@
-//! Application data stays out of support bundles, and out of the log on request.
+//! Application data stays out of support bundles and the log, unless it is requested.
 
 use crate::agent::Agent;
 use crate::cluster::unpacked;
@@ -20,12 +20,13 @@ fn bundle(agent: &Agent, flags: &[&str]) -> String {
 }
 
 #[test]
-fn values_reach_a_bundle_or_a_redacted_log_only_on_request() {
+fn values_reach_a_bundle_or_the_log_only_on_request() {
     let site = Site::new();
     let rule = "[[on]]\nevent = 'map_changed'\nwhere = { new = 'SECRET*' }\nrun = ['true']";
-    site.write("f.toml", format!("log.redact = true\n{rule}"));
+    site.write("f.toml", rule);
     let flags = ["--config=f.toml", "--log-level=trace", "--watch=token"];
-    let a = site.agent(&flags, &[("GOSSIP_ATTRIBUTES", "token=SECRET,odd=$SECRET")]);
+    let attributes = ("GOSSIP_ATTRIBUTES", "token=SECRET,odd=$SECRET");
+    let a = site.agent(&flags, &[attributes, ("GOSSIP_LOG_REDACT", "")]);
     let b = Agent::start_at("1s", "b", &["--seed", &a.address, "--set=token=SECRET"]);
     run(&b, "wait --ready --members=2 --timeout=40s");
     run(&a, "wait --ready --members=2 --timeout=40s");
@@ -49,45 +50,17 @@ fn values_reach_a_bundle_or_a_redacted_log_only_on_request() {
     }
     assert!(bundle(&a, &["--include-values"]).contains("last = SECRET"));
 
-    site.write("f.toml", "");
+    site.write("f.toml", "log.redact = false");
     run(&a, "reload");
     run(&a, "put k=public");
     a.wait_for("map_changed", |line| line["new"] == "public");
 }
 
 #[test]
-fn the_shipped_deployments_redact_the_log() {
-    for (file, setting) in [
-        (
-            include_str!("../../ops/gossip.service"),
-            " Environment=GOSSIP_LOG_REDACT=true ",
-        ),
-        (
-            include_str!("../../ops/Dockerfile"),
-            " ENV GOSSIP_LOG_REDACT=true ",
-        ),
-        (
-            include_str!("../../ops/kubernetes.yaml"),
-            " GOSSIP_LOG_REDACT value: \"true\" ",
-        ),
-    ] {
-        assert!(
-            Vec::from_iter(file.split_whitespace())
-                .join(" ")
-                .contains(setting)
-        );
-    }
-    let site = Site::new();
-    let a = site.agent(&[], &[("GOSSIP_LOG_REDACT", "true")]);
-    run(&a, "put k=v");
-    assert_eq!(a.wait_for("map_changed", |_| true)["new"], "[redacted]");
-}
-
-#[test]
 fn a_reload_error_quotes_no_value() {
     let site = Site::new();
-    site.write("f.toml", "log.redact = true");
-    let a = site.agent(&["--config=f.toml"], &[]);
+    site.write("f.toml", "");
+    let a = site.agent(&["--config=f.toml"], &[("GOSSIP_LOG_REDACT", "")]);
     let rule = "[[on]]\nevent = 'map_changed'\nrun = ['true']";
     for text in [
         "[attributes]\ntoken = SECRET",

@@ -1,11 +1,20 @@
 //! Containers with one address each, which find each other by name.
 
+use std::fs;
+
 use crate::agent::{Agent, until};
 use crate::network::{Host, Names};
 
 const MANIFEST: &str = include_str!("../../ops/kubernetes.yaml");
 
 const ADDRESSES: [&str; 4] = ["10.1.0.2", "10.1.1.2", "10.1.2.2", "10.1.3.2"];
+
+/// Moves the paths of a container's key and volume into the test's own `/run`.
+fn with_volumes(flags: &str, name: &str) -> String {
+    fs::write("/run/keys", "5a".repeat(32)).unwrap();
+    let flags = flags.replace("/etc/gossip/keys", "/run/keys");
+    flags.replace("/var/lib/gossip", &format!("/run/volume-{name}"))
+}
 
 /// One container for each of `ADDRESSES`, connected by a router.
 fn containers() -> [Host; 4] {
@@ -23,12 +32,23 @@ fn containers() -> [Host; 4] {
 pub(crate) fn compose() {
     let hosts = containers();
     let names = Names::new();
-    names.publish(&[(ADDRESSES[0], "node-1"), (ADDRESSES[1], "node-2")]);
-    let flags = "--bind 0.0.0.0:7946 --seed node-1 --seed node-2";
-    let first = Agent::start(&hosts[0], "node-1", flags);
-    first.await_ready();
-    first.write_map();
-    Agent::start(&hosts[1], "node-2", flags).assert_catches_up();
+    names.publish(&[
+        (ADDRESSES[0], "node-1"),
+        (ADDRESSES[1], "node-2"),
+        (ADDRESSES[2], "node-3"),
+    ]);
+    let root = env!("CARGO_MANIFEST_DIR");
+    let page = fs::read_to_string(format!("{root}/../docs/operations/containers.md")).unwrap();
+    let (_, command) = page.split_once("command: >\n    agent").unwrap();
+    let (flags, _) = command.split_once("\n\n").unwrap();
+    let start = |n: usize| {
+        let name = format!("node-{}", n + 1);
+        Agent::start(&hosts[n], &name, &with_volumes(flags, &name))
+    };
+    let first = [start(0), start(1)];
+    first[0].await_ready();
+    first[0].write_map();
+    start(2).assert_catches_up();
 }
 
 /// The StatefulSet of the manifest and its headless Service.
@@ -50,6 +70,10 @@ impl StatefulSet {
 
     /// Starts a pod in a container, with the manifest's arguments.
     fn start(&self, pod: usize, container: usize) -> Agent {
+        self.start_without(&[], pod, container)
+    }
+
+    fn start_without(&self, removed: &[&str], pod: usize, container: usize) -> Agent {
         let name = format!("gossip-{pod}");
         let arguments = MANIFEST
             .lines()
@@ -58,7 +82,9 @@ impl StatefulSet {
         let is_kept = |flag: &&str| {
             flag.starts_with("--") && !flag.starts_with("--socket") && *flag != "--json"
         };
+        let arguments = arguments.filter(|flag| !removed.contains(flag));
         let flags = arguments.filter(is_kept).collect::<Vec<_>>().join(" ");
+        let flags = with_volumes(&flags, &name);
         let flags = flags.replace("$(POD_NAME)", &name);
         let flags = flags.replace("$(CLUSTER_NAME)", "pods");
         let flags = flags.replace("$(POD_IP)", ADDRESSES[container]);
@@ -82,27 +108,37 @@ fn await_readiness(agent: &Agent, expected: &str) {
 /// Pods start before their DNS records exist.
 pub(crate) fn cold_start() {
     let set = StatefulSet::new();
-    let one = set.start(1, 1);
-    await_readiness(&one, "seeds_unresolved");
-    // Its own name is the only one that resolves, which does not make it the first seed.
-    set.publish(&[(1, 1)]);
-    await_readiness(&one, "no_seed_answered");
-    assert!(!one.succeeds("check"));
-    drop(one);
-
     let zero = set.start(0, 0);
-    zero.await_rounds(5);
-    assert!(!zero.succeeds("check"), "its own name does not resolve yet");
+    await_readiness(&zero, "seeds_unresolved");
+    // Its own name is the only one that resolves, but the other pods may exist.
     set.publish(&[(0, 0)]);
+    await_readiness(&zero, "no_seed_answered");
+    zero.await_rounds(5);
+    assert!(!zero.succeeds("check"));
+
+    let _one = set.start(1, 1);
+    set.publish(&[(0, 0), (1, 1)]);
     zero.await_ready();
     zero.write_map();
 
     set.publish(&[(0, 0), (1, 1), (2, 2)]);
-    let others = [set.start(2, 2), set.start(1, 1)];
-    for pod in &others {
-        pod.assert_catches_up();
-    }
+    let two = set.start(2, 2);
+    two.assert_catches_up();
     assert!(zero.succeeds("wait --members 3 --timeout 60s"));
+}
+
+/// A single replica with only the first seed is ready alone, and keeps its map when it moves.
+pub(crate) fn single_replica() {
+    let set = StatefulSet::new();
+    let other_seeds = ["--seed=gossip-1.gossip:7946", "--seed=gossip-2.gossip:7946"];
+    let only = set.start_without(&other_seeds, 0, 0);
+    set.publish(&[(0, 0)]);
+    only.await_ready();
+    only.write_map();
+    drop(only);
+
+    set.publish(&[(0, 3)]);
+    set.start_without(&other_seeds, 0, 3).assert_catches_up();
 }
 
 /// The other pods become ready without pod 0, and pod 0 rejoins them instead of starting anew.

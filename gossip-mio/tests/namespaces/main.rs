@@ -134,6 +134,7 @@ const TESTS: &[Test] = &[
     ("compose_network", &[HOSTS], containers::compose),
     ("kubernetes_cold_start", &[HOSTS], containers::cold_start),
     ("kubernetes_first_pod_restart", &[HOSTS], containers::restart),
+    ("kubernetes_single_replica", &[HOSTS], containers::single_replica),
 ];
 
 /// These run instead of `TESTS` if `.ci/compat` supplies the agent of a release.
