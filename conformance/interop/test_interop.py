@@ -82,7 +82,7 @@ class Agent(Process):
 
     def __init__(self, folder: Path, name: str, seed: Optional[str]) -> None:
         self.socket = folder / f"{name}.sock"
-        command = [GOSSIP, "agent", "--json", "--name", name, "--bind", "127.0.0.1:0"]
+        command = [GOSSIP, "agent", "--dev", "--json", "--name", name, "--bind", "127.0.0.1:0"]
         command += ["--socket", str(self.socket)] + (["--seed", seed] if seed else [])
         super().__init__(name, command)
         self.address = until(f"{name} starts", self.started)["address"]

@@ -63,7 +63,7 @@ const SERF_OPTIONS: &[(&str, &str, Equivalent)] = &[
     ("agent", "event-handler", Different("add an [[on]] section to the config file; see gossip config --help")),
     ("agent", "iface", Different("use --bind IP:PORT, or --advertise INTERFACE")),
     ("agent", "keyring-file", Different("use --key-file FILE, with one key per line")),
-    ("agent", "profile", Different("set preset to lan, tolerant, wan, local or low_traffic in the config file")),
+    ("agent", "profile", Different("set preset to lan, wan, local or low_traffic in the config file")),
     ("agent", "rejoin", Different("use --state DIR, with which an agent always rejoins")),
     ("agent", "retry-interval", Different("remove it, because seeds are retried until one answers")),
     ("agent", "retry-max", Different("remove it, because seeds are retried until one answers")),

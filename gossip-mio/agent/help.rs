@@ -25,8 +25,8 @@ pub(crate) const COMMAND_GROUPS: [(&str, &[&str]); 8] = [
 const FIRST_STEPS: &str = "\
 Getting started:
   gossip demo
-  gossip agent --name a --bind 127.0.0.1:7946 &
-  gossip agent --name b --bind 127.0.0.1:7947 --seed 127.0.0.1:7946 &";
+  gossip agent --dev --name a --bind 127.0.0.1:7946 &
+  gossip agent --dev --name b --bind 127.0.0.1:7947 --seed 127.0.0.1:7946 &";
 
 const CLIENT_HELP: &str = "  gossip members --agent a
 

@@ -21,9 +21,7 @@ from link_bench.base import BenchmarkError
 from link_bench.detection import SITUATIONS, Gossip, Outcome, Serf, Situation
 from link_bench.sandbox import run_isolated
 
-SIDES = ["default", "production", "tolerant", "serf"]
-# The `acceptable_pause` of the production file in docs/operations/deployment.md.
-PRODUCTION_PAUSE = 3.5
+SIDES = ["default", "embedded", "serf"]
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -69,8 +67,7 @@ def main() -> None:
     key = os.urandom(32) if given.encrypt else None
     columns: dict[str, tuple[str, Gossip | Serf]] = {
         "default": ("Defaults", Gossip(given.program, key=key)),
-        "production": ("Production", Gossip(given.program, key=key, pause=PRODUCTION_PAUSE)),
-        "tolerant": ("`tolerant`", Gossip(given.program, "tolerant", key)),
+        "embedded": ("Embedded", Gossip(given.program, key=key, trusts_refusals=True)),
         "serf": ("Serf", Serf(key)),
     }
     sides = dict(columns[side] for side in given.side)

@@ -43,6 +43,12 @@ impl From<SpawnError> for Failure {
             | SpawnError::Identity(_)
             | SpawnError::Seed(_)
             | SpawnError::Transport(_) => Self::Usage(error.to_string()),
+            SpawnError::Unprotected { address } => Self::Usage(format!(
+                "any host that reaches {address} could read and change the cluster's data: pass --key-file FILE with a key from gossip keygen, or use TLS; on a trusted network, or with --encryption below require, pass --allow-plaintext"
+            )),
+            SpawnError::UnnamedCluster => Self::Usage(
+                "this cluster has no name, and would merge with any other that uses the same CA: pass --cluster NAME or --tls-name NAME; if it already runs without a name, pass --cluster='' or set GOSSIP_ALLOW_UNNAMED_CLUSTER=true".to_owned(),
+            ),
             // A lookup or a system call may succeed at the next attempt.
             SpawnError::Advertise(
                 AdvertiseError::Unresolved(..) | AdvertiseError::Interfaces(_),

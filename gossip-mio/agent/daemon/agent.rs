@@ -33,7 +33,10 @@ use crate::storage::unused::UnusedStores;
 /// Run a node and log its events
 ///
 /// The node joins its cluster through the seeds; give three to five nodes that are usually up.
-/// Without seeds it starts a new cluster.
+/// Without seeds it starts a new cluster, unless a member calls it within three intervals.
+///
+/// It needs --state, --in-memory or --dev. Off loopback, it also needs --key-file, TLS or
+/// --allow-plaintext.
 ///
 /// Ctrl-C or SIGTERM leaves the cluster gracefully, and a second signal more than half a second
 /// later exits immediately. A leave that cannot hand over the node's data within --leave-timeout
@@ -102,6 +105,8 @@ fn live(
         .chain(http.map(|(listener, guard)| Listener::Http(listener, guard)))
         .collect();
     let (mut config, key_file) = settings.config()?;
+    settings.check_exposure(&config)?;
+    settings.check_storage()?;
     let limits = fit_limits(
         Limits::new(settings.http.max_streams(), settings.http.max_persistent()),
         listeners.len(),
@@ -121,6 +126,9 @@ fn live(
     let is_store_new = store_file.as_ref().is_some_and(|file| !file.exists());
     let unused = store_file.as_deref().map(UnusedStores::beside);
     let unused = unused.unwrap_or_default();
+    if is_store_new {
+        settings.check_new_store(&unused)?;
+    }
     let opened = settings.store()?;
     if is_store_new && let Some(warning) = unused.warning() {
         print_diagnostic("warning", &warning);
@@ -134,6 +142,12 @@ fn live(
     shutdown.set_node(handle.clone());
     for warning in warnings {
         print_diagnostic("warning", &warning.to_string());
+    }
+    if let Some(old) = handle.read(Node::moved_from) {
+        let warning = format!(
+            "the store was last used at {old} and may be a copy, so this agent does not contact its members: to rejoin them, run gossip join ADDRESS, and add --seed"
+        );
+        print_diagnostic("warning", &warning);
     }
     let event_log = EventLog::start(settings.format(), &config.name).map_err(cannot_spawn)?;
     let diagnosis = Arc::new(Diagnosis::new(handle.clone(), &config));

@@ -37,8 +37,9 @@ const FLAGS_BY_KEY: [(&str, &str); 18] = [
 
 /// The descriptions that neither a flag nor a field of `Config` provides.
 #[rustfmt::skip]
-const KEY_DESCRIPTIONS: [(&str, &str); 16] = [
-    ("preset", "The defaults for [protocol]: lan, tolerant, wan, local or low_traffic"),
+const KEY_DESCRIPTIONS: [(&str, &str); 17] = [
+    ("preset", "The defaults for [protocol]: lan, wan, local or low_traffic"),
+    ("allow_unnamed_cluster", "Allow TLS off loopback without a cluster name or tls.name. An explicitly empty cluster does the same, but cannot be a variable"),
     ("receive_buffer", "The UDP receive buffer to request, in bytes; 0 keeps the system's default"),
     ("udp_offload", "Whether UDP uses batched system calls and segmentation offload where available"),
     ("streams.max_outbound", "The maximum number of TCP connections that the node opens, 2 to 4096"),
@@ -51,7 +52,7 @@ const KEY_DESCRIPTIONS: [(&str, &str); 16] = [
     ("streams.max_total_queue_bytes", "The limit on all send queues together"),
     ("control.enabled", "Whether to create the control socket. The flag and the variable disable it"),
     ("control.group", "A Unix group whose members may also use the control socket"),
-    ("log.redact", "Whether the log omits map values, attribute values and payloads"),
+    ("log.redact", "Whether the log omits map values, attribute values and payloads. With --dev, the default is false"),
     ("ready.members", "The minimum number of members up, including this agent, for it to be ready"),
     ("ready.not_isolated", "Whether the agent is not ready while all other members are unreachable"),
 ];
@@ -193,16 +194,16 @@ fn the_configuration_page_is_up_to_date() {
         );
     }
 
-    let others = ["tolerant", "wan", "local", "low_traffic"]
-        .map(|preset| values(&format!("preset = \"{preset}\"")));
+    let others =
+        ["wan", "local", "low_traffic"].map(|preset| values(&format!("preset = \"{preset}\"")));
     let presets = defaults
         .iter()
         .enumerate()
         .filter_map(|(index, (key, lan))| {
             let name = format!("`{}`", key.strip_prefix("protocol.")?);
             let values = others.each_ref().map(|preset| &preset[index].1);
-            let [tolerant, wan, local, low_traffic] = values.map(shown);
-            (values != [lan; 4]).then(|| [name, shown(lan), tolerant, wan, local, low_traffic])
+            let [wan, local, low_traffic] = values.map(shown);
+            (values != [lan; 3]).then(|| [name, shown(lan), wan, local, low_traffic])
         });
     let presets: Vec<_> = presets.collect();
     let titles = |fourth| {
@@ -221,14 +222,7 @@ fn the_configuration_page_is_up_to_date() {
         (
             "presets",
             table(
-                [
-                    "Key",
-                    "`lan`",
-                    "`tolerant`",
-                    "`wan`",
-                    "`local`",
-                    "`low_traffic`",
-                ],
+                ["Key", "`lan`", "`wan`", "`local`", "`low_traffic`"],
                 &presets,
             ),
         ),

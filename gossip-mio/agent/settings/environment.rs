@@ -2,7 +2,7 @@
 //! about variables that have no effect.
 //!
 //! Another program may use the same name, so an unusable variable is skipped with a warning, unless
-//! it is a security setting.
+//! it is a security setting or the state directory.
 
 use std::collections::BTreeSet;
 use std::env;

@@ -11,6 +11,9 @@ use super::{Settings, catalog};
 use crate::base::invisible::is_easily_overlooked;
 use crate::base::parse::{self, nearest, quoted};
 
+const TOLERANT_REMEDY: &str = "there is no preset tolerant, because the default tolerates the same \
+    pauses: remove it, and set trust_refusals = true under [protocol] to detect a killed agent as quickly";
+
 /// A config file whose keys and types are valid.
 pub(super) struct File {
     pub(super) table: Table,
@@ -236,6 +239,21 @@ impl std::fmt::Display for Settings {
     }
 }
 
+/// Turns the lines of some keys into comments. Each of those keys must take one line.
+pub(super) fn comment_out(text: &str, is_chosen: impl Fn(&str) -> bool) -> String {
+    let Ok(table) = DeTable::parse(text) else {
+        return text.to_owned();
+    };
+    let mut chosen = entries(table.get_ref());
+    chosen.retain(|entry| is_chosen(&entry.key));
+    chosen.sort_by_key(|entry| entry.key_start);
+    let mut commented = text.to_owned();
+    for entry in chosen.iter().rev() {
+        commented.insert_str(entry.key_start, "# ");
+    }
+    commented
+}
+
 /// Appends the names of the fields in which two tables differ, prefixed with `section`.
 pub(super) fn differ(section: &str, one: &Table, other: &Table, names: &mut Vec<String>) {
     let added = other.keys().filter(|key| !one.contains_key(*key));
@@ -260,6 +278,9 @@ pub(super) fn sentence(message: &str) -> String {
             && let Some(sentence) = wrong_section(wrong)
         {
             return sentence;
+        }
+        if wrong == "tolerant" && !message.starts_with("unknown field") {
+            return TOLERANT_REMEDY.to_owned();
         }
         let known: Vec<_> = words.collect();
         let only = known.first().copied().filter(|_| known.len() == 1);
@@ -320,7 +341,10 @@ pub(super) fn sentence(message: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use gossip_mio::gossip_core::Preset;
+
     use super::*;
+    use crate::settings::defaults_of;
 
     fn complaint(text: &str) -> String {
         sentence(Settings::parse(text).unwrap_err().message())
@@ -341,6 +365,7 @@ mod tests {
                 "preset = 'lna'",
                 "unknown key or value lna: did you mean lan?",
             ),
+            ("preset = 'tolerant'", TOLERANT_REMEDY),
             (
                 "[log]\nx = 1",
                 "unknown key or value x: use one of format, level, redact",
@@ -385,13 +410,13 @@ mod tests {
     #[test]
     fn file_overrides_its_preset() {
         let settings = Settings::parse("preset = 'wan'\n[protocol]\nfanout = 5").unwrap();
-        let wan = gossip_core::Config::wan();
+        let wan = defaults_of(Preset::Wan);
         assert_eq!(settings.protocol.fanout, Some(5));
         assert_eq!(settings.protocol.interval, Some(wan.interval));
         let settings = Settings::parse("preset = 'wan'").unwrap();
         assert_eq!(settings.tuned_preset(), wan);
         let settings = Settings::parse("preset = 'low_traffic'").unwrap();
-        assert_eq!(settings.tuned_preset(), gossip_core::Config::low_traffic());
+        assert_eq!(settings.tuned_preset(), defaults_of(Preset::LowTraffic));
     }
 
     #[test]
@@ -401,7 +426,7 @@ mod tests {
             [streams]\nmax_outbound = 4\nidle_timeout = '1m'
             [attributes]\nrole = 'db'\nraw = { hex = '00ff' }
             [admit]\nranges = ['10.0.0.0/8']\nnames = ['b']
-            [protocol]\nmax_map = '1MiB'\ngc_grace = '60d'";
+            [protocol]\nmax_map = '1MiB'\ngc_grace = '60d'\ntrust_refusals = false";
         let (agent, _) = Settings::parse(text).unwrap().config().ok().unwrap();
         let read = |text: &str| toml::from_str::<gossip_mio::Config>(text).unwrap();
         assert_eq!(read(text), agent);

@@ -95,7 +95,8 @@ pub(crate) struct Flags {
     #[arg(long, env = "GOSSIP_BRIDGE", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
     bridge: Option<bool>,
 
-    /// The cluster name. Nodes of other clusters are ignored
+    /// The cluster name. Nodes of other clusters are ignored. With TLS off loopback, an agent needs
+    /// this or --tls-name; a running cluster without a name passes an empty one
     #[arg(long, env = "GOSSIP_CLUSTER", value_name = "NAME")]
     cluster: Option<String>,
 
@@ -111,6 +112,11 @@ pub(crate) struct Flags {
     /// encrypts, and all decrypt. The file is watched for changes
     #[arg(long, env = "GOSSIP_KEY_FILE", value_name = "FILE")]
     key_file: Option<PathBuf>,
+
+    /// Allow an address other than loopback without a key or TLS, or with an encryption level below
+    /// require. Any host that reaches the port can then read and change the cluster's data
+    #[arg(long, env = "GOSSIP_ALLOW_PLAINTEXT", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
+    allow_plaintext: Option<bool>,
 
     /// The encryption level: accept (send plaintext, accept both), prefer (send encrypted, accept
     /// both) or require. To encrypt a running cluster, roll out each level in that order [default:
@@ -241,7 +247,8 @@ impl Flags {
         all.bind = flags.bind.unwrap_or(all.bind);
         all.advertise = flags.advertise.or(all.advertise);
         all.transport = flags.transport.or(all.transport);
-        all.cluster = flags.cluster.unwrap_or(all.cluster);
+        all.cluster = flags.cluster.or(all.cluster);
+        all.allow_plaintext = flags.allow_plaintext.unwrap_or(all.allow_plaintext);
         all.datacenter = flags.datacenter.or(all.datacenter);
         all.bridge = flags.bridge.unwrap_or(all.bridge);
         all.bootstrap = flags.bootstrap.unwrap_or(all.bootstrap);

@@ -87,6 +87,12 @@ impl Http {
         self.listen.is_some()
     }
 
+    /// The address of the listener, if it is not a loopback address.
+    pub(super) fn exposed_address(&self) -> Option<SocketAddr> {
+        self.listen
+            .filter(|address| !address.ip().to_canonical().is_loopback())
+    }
+
     /// Whether an access option is set.
     pub(crate) fn has_access_options(&self) -> bool {
         self.is_public() || self.token_file.is_some()

@@ -11,11 +11,11 @@ mod flags;
 pub(crate) mod group;
 mod host;
 pub(crate) mod http;
-mod preset;
 mod protection;
 pub(crate) mod ready;
 pub(crate) mod rule;
 mod sources;
+mod start;
 mod tls;
 pub(crate) mod token;
 mod trial;
@@ -52,7 +52,7 @@ pub(crate) use catalog::tuning_key;
 pub(crate) use flags::Flags;
 pub(crate) use sources::Sources;
 
-/// The agent's settings. All are optional.
+/// The agent's settings. All keys are optional, but [`start`] demands some choices.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Settings {
@@ -66,7 +66,10 @@ pub(crate) struct Settings {
     #[serde(deserialize_with = "gossip_core::deserialize_size")]
     receive_buffer: usize,
     udp_offload: bool,
-    cluster: String,
+    /// `None` if it is not set. An empty name is a choice.
+    cluster: Option<String>,
+    allow_unnamed_cluster: bool,
+    allow_plaintext: bool,
     datacenter: Option<Name>,
     bridge: bool,
     seeds: Vec<String>,
@@ -222,7 +225,9 @@ impl Default for Settings {
             transport: None,
             receive_buffer: adapter.receive_buffer,
             udp_offload: adapter.udp_offload,
-            cluster: config.cluster.clone(),
+            cluster: None,
+            allow_unnamed_cluster: adapter.allow_unnamed_cluster,
+            allow_plaintext: adapter.allow_plaintext,
             datacenter: None,
             bridge: config.bridge,
             seeds: Vec::new(),
@@ -270,6 +275,7 @@ impl Settings {
         let mut settings = self.clone();
         settings.transport = Some(self.transport());
         settings.encryption.level = Some(self.encryption.level());
+        settings.cluster.get_or_insert_default();
         settings.log.redact = Some(self.redacts_log());
         settings
     }
@@ -358,9 +364,12 @@ impl Settings {
         config.receive_buffer = self.receive_buffer;
         config.udp_offload = self.udp_offload;
         config.tls = self.tls.files(self.transport())?;
+        config.allow_plaintext = self.allow_plaintext;
+        config.allow_unnamed_cluster =
+            self.allow_unnamed_cluster || self.cluster.as_deref() == Some("");
         config.node = self.tuned_preset();
         let node = &mut config.node;
-        node.cluster.clone_from(&self.cluster);
+        node.cluster = self.cluster.clone().unwrap_or_default();
         node.datacenter.clone_from(&self.datacenter);
         node.bridge = self.bridge;
         node.bootstrap = self.bootstrap;
@@ -384,10 +393,11 @@ impl Settings {
         Ok((config, key_file))
     }
 
-    /// Validates the settings like [`Settings::check`], and also the TLS files.
+    /// Validates the settings like [`Settings::check`], and also the TLS files and who can join.
     pub(crate) fn check_with_files(&self) -> Result<Config, Failure> {
         let config = self.named().check()?;
         tls::check(&config)?;
+        self.check_exposure(&config)?;
         Ok(config)
     }
 

@@ -30,11 +30,14 @@ const MODIFIERS: [(&str, &str); 2] = [
     ("encryption.accept_key_changes", "--accept-key-changes"),
 ];
 
-/// Whether the variable of this key must take effect: it is a security setting, and no flag
-/// overrides it.
+/// The key and the flag of the store. If it were skipped, `--in-memory` would win over it.
+const STORE: (&str, &str) = ("state_dir", "--state");
+
+/// Whether the variable of this key must take effect: it is a security setting or the store, and no
+/// flag overrides it.
 pub(super) fn is_mandatory(key: &str) -> bool {
     let switches = SWITCHES.iter().map(|(key, flag, _)| (*key, *flag));
-    let mut all = switches.chain(MODIFIERS);
+    let mut all = switches.chain(MODIFIERS).chain([STORE]);
     all.any(|(known, flag)| known == key && !variables::is_set(flag))
 }
 

@@ -8,8 +8,8 @@ use std::{fs, io};
 use toml::{Table, Value};
 use zeroize::Zeroizing;
 
-use super::file::{File, sentence};
-use super::{Settings, preset, protection};
+use super::file::{File, comment_out, sentence};
+use super::{Settings, protection};
 use crate::base::failure::Failure;
 use crate::base::{parse, text};
 
@@ -145,14 +145,18 @@ impl Sources {
         Ok(settings)
     }
 
+    /// The settings of the files as TOML, with the defaults as comments.
+    pub(crate) fn printed(&self) -> Result<String, String> {
+        let text = self.settings()?.to_string();
+        Ok(comment_out(&text, |key| !self.origins.contains_key(key)))
+    }
+
     /// The settings of the files alone.
     pub(crate) fn settings(&self) -> Result<Settings, String> {
         let settings = self.table.clone().try_into::<Settings>();
         let mut settings = settings.map_err(|error| sentence(error.message()))?;
         settings.fill_protocol();
         settings.notes.clone_from(&self.warnings);
-        let cancelled = preset::warning(&self.table, &settings);
-        settings.notes.extend(cancelled);
         Ok(settings)
     }
 }

@@ -9,7 +9,7 @@ use std::{fs, panic, thread};
 use clap::{Args, Subcommand};
 use gossip_mio::gossip_core::{self, Identity, Instant, Name, Node, NodeId, RestoreError};
 use gossip_mio::{CloseError, OpenError, SpawnError, Store};
-use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde_json::{Map, json};
 
 use crate::base::access::{self, Others};
@@ -49,6 +49,15 @@ pub(crate) const KEPT_WARNING: &str = "the store was kept, because no member has
 pub(crate) fn file(directory: &Path, name: &Name) -> PathBuf {
     let stem = utf8_percent_encode(name.as_str(), STORE_NAME_ESCAPES).to_string();
     directory.join(file_name(&stem, name, STORE_SUFFIX))
+}
+
+/// The name of the node whose store has this file name, unless that is shortened.
+pub(super) fn owner(file_name: &str) -> Option<String> {
+    let stem = file_name.strip_suffix(STORE_SUFFIX)?;
+    if stem.contains("%-") {
+        return None;
+    }
+    Some(percent_decode_str(stem).decode_utf8().ok()?.into_owned())
 }
 
 /// The path of the saved member list, which lies beside the store.
@@ -173,11 +182,16 @@ fn with_reset_hint(message: String, file: &Path) -> Failure {
 fn shell_argument(path: &Path) -> String {
     let text = path.to_string_lossy();
     let prefix = if text.starts_with('-') { "./" } else { "" };
+    shell_word(&format!("{prefix}{text}"))
+}
+
+/// Quotes a text for the shell, if it needs that.
+pub(super) fn shell_word(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "%+,-./:@_".contains(c);
     if text.chars().all(is_plain) {
-        format!("{prefix}{text}")
+        text.to_owned()
     } else {
-        system::shell_quote(&format!("{prefix}{text}"))
+        system::shell_quote(text)
     }
 }
 
@@ -456,5 +470,7 @@ mod tests {
         assert_eq!(files(&n(250))[0], n(250) + ".redb");
         let id = NodeId::of(&Name::new(&n(251)).unwrap());
         assert_eq!(files(&n(251))[0], format!("{}%-{id}.redb", n(64)));
+        assert_eq!(owner(&files("a/b.é")[0]).unwrap(), "a/b.é");
+        assert_eq!(owner(&files(&n(251))[0]), None);
     }
 }

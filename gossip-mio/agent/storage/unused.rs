@@ -1,14 +1,16 @@
 //! Stores in the state directory that no agent uses.
 //!
 //! A store is named after its node. An agent whose name changes, such as in a recreated container,
-//! therefore starts with an empty store beside its old one.
+//! would therefore start with an empty store beside its old one.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
-use super::store::STORE_SUFFIX;
+use gossip_mio::gossip_core::Name;
+
+use super::store::{self, STORE_SUFFIX};
 
 /// What to do about an unused store.
 pub(crate) const REMEDY: &str = "if this agent's name has changed, restart it with the old one as --name, or copy the map with gossip store export; remove an obsolete store with gossip store reset";
@@ -46,15 +48,38 @@ impl UnusedStores {
         names.map(|name| name.display().to_string()).collect()
     }
 
+    /// The file names for a message. `None` if there are none.
+    fn listed(&self) -> Option<String> {
+        let names = self.names();
+        let shown = names.chunks(MAX_NAMED_STORES).next()?.join(", ");
+        Some(match names.len().saturating_sub(MAX_NAMED_STORES) {
+            0 => shown,
+            more => format!("{shown} and {more} more"),
+        })
+    }
+
     /// The warning for an agent that has just created its store.
     pub(crate) fn warning(&self) -> Option<String> {
-        let names = self.names();
-        let mut shown = names.chunks(MAX_NAMED_STORES).next()?.join(", ");
-        if let more @ 1.. = names.len().saturating_sub(MAX_NAMED_STORES) {
-            shown = format!("{shown} and {more} more");
-        }
+        let shown = self.listed()?;
         Some(format!(
             "created an empty store beside {shown}, which no agent uses: {REMEDY}"
+        ))
+    }
+
+    /// The error for an agent that is named after its host, and has no store under that name.
+    pub(crate) fn refusal(&self, host: &Name) -> Option<String> {
+        let shown = self.listed()?;
+        let old = match self.names().as_slice() {
+            [only] => store::owner(only),
+            _ => None,
+        };
+        let old = match old {
+            Some(name) => store::shell_word(&name),
+            None => "NAME, as gossip store check FILE prints it,".to_owned(),
+        };
+        let new = store::shell_word(host.as_str());
+        Some(format!(
+            "the state directory has {shown}, but no store for the host name {host}: pass --name {old} to keep the data, or --name {new} to start without it"
         ))
     }
 

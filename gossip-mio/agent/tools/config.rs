@@ -32,7 +32,7 @@ enum Task {
         #[arg(long)]
         strict: bool,
     },
-    /// Print the merged config files and the defaults as TOML
+    /// Print the merged config files as TOML, with the defaults as comments
     Print {
         /// Config files and directories; without any, print the defaults
         #[arg(value_name = "PATH")]
@@ -43,7 +43,7 @@ enum Task {
 const CONFIG_EXAMPLE: &str = "\
 The file is TOML and needs only the settings that differ from gossip config print:
 
-  preset = \"lan\"                    # lan, tolerant, wan, local or low_traffic
+  preset = \"lan\"                    # lan, wan, local or low_traffic
   name = \"node-1\"
   bind = \"10.0.0.1:7946\"
   seeds = [\"10.0.0.1:7946\", \"10.0.0.2:7946\", \"node-3.example:7946\"]
@@ -90,8 +90,8 @@ pub(crate) fn run(options: Options) -> Result<ExitCode, Failure> {
             }
         }
         Task::Print { paths } => {
-            let settings = read(&paths)?.settings().map_err(Failure::Usage)?;
-            Report::new(Format::Text).text(&settings.to_string())?;
+            let text = read(&paths)?.printed().map_err(Failure::Usage)?;
+            Report::new(Format::Text).text(&text)?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -101,7 +101,7 @@ pub(crate) fn run(options: Options) -> Result<ExitCode, Failure> {
 /// and returns the number of warnings.
 fn check(sources: &Sources) -> Result<usize, Failure> {
     let inspect = |settings: Result<Settings, Failure>| match settings {
-        Ok(settings) => (settings.warnings(), settings.check_with_files()),
+        Ok(settings) => (warnings_about(&settings), settings.check_with_files()),
         Err(failure) => (Vec::new(), Err(failure)),
     };
     let (mut warnings, mut config) =
@@ -126,6 +126,17 @@ fn check(sources: &Sources) -> Result<usize, Failure> {
     }
     Report::new(Format::Text).text(&pause_tolerance(&config?.node))?;
     Ok(warnings.len())
+}
+
+/// A missing state directory is only a warning, because the shipped unit passes it as a flag.
+fn warnings_about(settings: &Settings) -> Vec<String> {
+    let mut warnings = settings.warnings();
+    if let Err(failure) = settings.check_storage() {
+        warnings.push(format!(
+            "the agent does not start without state_dir, in_memory or a flag: {failure}"
+        ));
+    }
+    warnings
 }
 
 /// `acceptable_pause` counts intervals, so a preset changes what a given value means.

@@ -108,6 +108,8 @@ mod settings;
 mod sidecar;
 #[cfg(target_os = "linux")]
 mod slow_disk;
+#[cfg(target_os = "linux")]
+mod start;
 #[cfg(unix)]
 mod state_use;
 mod stdio;

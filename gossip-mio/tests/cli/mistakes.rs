@@ -11,7 +11,7 @@ use crate::harness::until;
 use crate::schema::check;
 use crate::settings::{Outcome, Site};
 
-fn finding(agent: &Agent, name: &str) -> Value {
+pub(crate) fn finding(agent: &Agent, name: &str) -> Value {
     let all = agent.json(&["doctor"]);
     let found = all
         .as_array()

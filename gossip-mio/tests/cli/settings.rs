@@ -170,6 +170,26 @@ fn the_printed_defaults_pass_a_strict_check() {
 }
 
 #[test]
+fn a_printed_file_pins_only_what_its_sources_set() {
+    let site = Site::new();
+    let given = "cluster = \"a\\n[log]\\nb = 1\"\n[protocol]\nfanout = 3\n[attributes]\nraw = { hex = '00ff' }";
+    site.write("f.toml", given);
+    let printed = site.run("config print f.toml", &[]).stdout;
+    assert!(printed.contains("\n# redact = true\n"), "{printed}");
+    let mut read: toml::Table = printed.parse().unwrap();
+    read.retain(|_, value| value.as_table().is_none_or(|section| !section.is_empty()));
+    assert_eq!(read, given.parse().unwrap());
+}
+
+#[test]
+fn the_preset_tolerant_is_answered_with_what_to_write() {
+    let site = Site::new();
+    let remedy = "remove it, and set trust_refusals = true";
+    site.check("preset = 'tolerant'", &[]).is(2, remedy);
+    site.warns("", &[("GOSSIP_PRESET", "tolerant")], remedy);
+}
+
+#[test]
 fn config_keys_work_as_variables() {
     let site = Site::new();
     site.write(
@@ -202,10 +222,8 @@ fn config_keys_work_as_variables() {
 #[test]
 fn a_variable_that_the_first_release_ignores_does_not_stop_the_agent() {
     let site = Site::new();
-    site.write("file", "");
     let unusable = [
         ("GOSSIP_SEEDS", "127.0.0.1:0"),
-        ("GOSSIP_STATE_DIR", "file/state"),
         ("GOSSIP_PRESET", "fast"),
         ("GOSSIP_PROTOCOL_FANOUT", "0"),
         ("GOSSIP_HTTP_LISTEN", "everywhere"),
@@ -333,7 +351,8 @@ fn stray_characters_and_unexpanded_paths_are_named() {
 #[test]
 fn the_example_in_the_error_for_any_number_size_or_duration_is_valid() {
     let site = Site::new();
-    let defaults: toml::Table = site.run("config print", &[]).stdout.parse().unwrap();
+    let printed = site.run("config print", &[]).stdout;
+    let defaults: toml::Table = printed.replace("# ", "").parse().unwrap();
     let sections = defaults
         .iter()
         .flat_map(|(key, value)| match value.as_table() {
@@ -469,12 +488,12 @@ fn the_host_name_is_the_default_node_name() {
 #[test]
 fn config_check_shows_the_pause_tolerance_in_seconds() {
     let site = Site::new();
-    let shipped = [("GOSSIP_PROTOCOL_ACCEPTABLE_PAUSE", "3.5")];
+    let variable = [("GOSSIP_PROTOCOL_ACCEPTABLE_PAUSE", "3.5")];
     for (text, variables, expected) in [
-        ("", &[][..], "1.4 s (1.4 intervals of 1 s)"),
+        ("", &[][..], "3.5 s (3.5 intervals of 1 s)"),
         ("preset = 'wan'", &[], "4.2 s (1.4 intervals of 3 s)"),
         ("preset = 'local'", &[], "0.5 s (5 intervals of 0.1 s)"),
-        ("preset = 'wan'", &shipped, "10.5 s (3.5 intervals of 3 s)"),
+        ("preset = 'wan'", &variable, "10.5 s (3.5 intervals of 3 s)"),
         (
             "preset = 'low_traffic'\nprotocol.acceptable_pause = 3.5",
             &[],
@@ -511,13 +530,13 @@ fn a_directory_is_merged_in_lexical_order() {
     symlink("nowhere", site.path("d/.#a.toml")).unwrap();
     // A file that is named twice is read once.
     let merged = site.run("config print d/10-first.toml d", &[]);
-    let merged: Value = toml::from_str(&merged.is(0, "").stdout).unwrap();
+    assert!(merged.is(0, "").stdout.contains("\n# interval = \"3s\"\n"));
+    let merged: Value = toml::from_str(&merged.stdout).unwrap();
     assert_eq!(merged["cluster"], "two");
     assert_eq!(merged["seeds"], json!(["a", "b", "c"]));
     assert_eq!(merged["attributes"], json!({ "role": "db", "zone": "y" }));
     assert_eq!(merged["on"].as_array().unwrap().len(), 2);
     assert_eq!(merged["protocol"]["fanout"], 4);
-    assert_eq!(merged["protocol"]["interval"], "3s");
     site.run("config check --strict d", &[]).is(0, "");
 
     site.write("d/serf.json", "{}");

@@ -62,7 +62,7 @@ fn the_printed_configuration_has_the_effective_limits() {
     let text = "transport = 'auto'\nreceive_buffer = '1MiB'\n[streams]\nmax_outbound = 4";
     let file = File::new("limits", text);
     let printed = stdout(&output(&["config", "print", file.path()]));
-    let printed: toml::Table = printed.parse().unwrap();
+    let printed: toml::Table = printed.replace("# ", "").parse().unwrap();
     assert_eq!(printed["transport"].as_str(), Some("auto"));
     assert_eq!(printed["receive_buffer"].as_integer(), Some(1 << 20));
     assert_eq!(printed["streams"]["max_outbound"].as_integer(), Some(4));

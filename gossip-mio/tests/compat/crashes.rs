@@ -9,7 +9,7 @@ use crate::release::{current_agent, released_agent};
 const BIND: &str = "127.9.0.1:0";
 
 /// The longest pause, so that a busy machine causes no suspicion.
-const CONFIG: &str = "preset = 'tolerant'\nprotocol.acceptable_pause = 60";
+const CONFIG: &str = "protocol.trust_refusals = true\nprotocol.acceptable_pause = 60";
 
 /// A refusal counts only once its member has been heard.
 fn wait_for_heartbeats(agent: &Agent) {
@@ -28,9 +28,9 @@ fn refusals_reveal_a_killed_process_of_either_version() {
     for program in [released_agent(), current_agent()] {
         let folder = tempfile::tempdir().unwrap();
         let dir = folder.path();
-        fs::write(dir.join("tolerant.toml"), CONFIG).unwrap();
+        fs::write(dir.join("agent.toml"), CONFIG).unwrap();
         let cluster = dir.file_name().unwrap().to_str().unwrap();
-        let args = ["--cluster", cluster, "--config", "tolerant.toml"];
+        let args = ["--cluster", cluster, "--config", "agent.toml"];
         let mut victim = Agent::start_on(BIND, &program, dir, "victim", &args);
         let args = [&args[..], &["--seed", &victim.address]].concat();
         let survivors = [("old", released_agent()), ("new", current_agent())]

@@ -27,10 +27,14 @@ pub(crate) const GOSSIP: &str = env!("CARGO_BIN_EXE_gossip");
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Lets an agent run without a store, and log its values. A test of one of these defaults sets or
-/// removes the variable on its command.
+/// Lets an agent run without a store or a key, and log its values. A test of one of these defaults
+/// sets or removes the variable on its command.
 pub(crate) fn permit(command: &mut Command) {
-    for (name, value) in [("GOSSIP_IN_MEMORY", "true"), ("GOSSIP_LOG_REDACT", "false")] {
+    for (name, value) in [
+        ("GOSSIP_IN_MEMORY", "true"),
+        ("GOSSIP_ALLOW_PLAINTEXT", "true"),
+        ("GOSSIP_LOG_REDACT", "false"),
+    ] {
         if !command.get_envs().any(|(set, _)| set == name) {
             command.env(name, value);
         }

@@ -11,9 +11,9 @@ const LONG_PAUSE_ROUNDS: u64 = 16;
 
 /// Starts an agent that tolerates 30 s of silence, so that only a refusal can cause a verdict.
 fn start(host: &Host, name: &str, flags: &str) -> Agent {
-    let config = "preset = 'tolerant'\nprotocol.acceptable_pause = 60";
-    fs::write("/run/tolerant.toml", config).unwrap();
-    let common = "--config /run/tolerant.toml --interval 500ms --seed 10.0.0.1:7946";
+    let config = "protocol.trust_refusals = true\nprotocol.acceptable_pause = 60";
+    fs::write("/run/refusals.toml", config).unwrap();
+    let common = "--config /run/refusals.toml --interval 500ms --seed 10.0.0.1:7946";
     Agent::start(host, name, &format!("{common} {flags}"))
 }
 

@@ -118,7 +118,7 @@ pub(crate) fn two_interfaces(mode: Mode) {
     exercise(mode, &peers, &host, flags);
 }
 
-/// The first seed is an address of the node that it does not advertise.
+/// The only seed is an address of the node that it does not advertise.
 pub(crate) fn first_seed_alias(mode: Mode) {
     let (peers, host) = (Host::new("peers"), Host::new("host"));
     let own = ["10.0.0.2/24", "10.0.0.3/24", "10.0.1.2/24"];
@@ -128,8 +128,9 @@ pub(crate) fn first_seed_alias(mode: Mode) {
     // A datagram to the secondary address 10.0.0.3 comes from the primary one.
     for seeds in [
         "10.0.0.3",
-        "10.0.1.2 --seed 10.0.0.1",
-        "127.0.1.1 --seed 10.0.0.1",
+        "10.0.1.2",
+        "127.0.1.1",
+        "10.0.1.2 --seed 127.0.1.1",
     ] {
         for keys in ["", "--key-file /run/keys"] {
             let flags = format!("--bind 0.0.0.0:7946 --advertise 10.0.0.2 --seed {seeds} {keys}");

@@ -78,7 +78,9 @@ def running(
     """An agent that is ready."""
     with tempfile.TemporaryDirectory() as folder:
         path = f"{folder}/a.sock"
-        start = [binary, "agent", "--bind=127.0.0.1:0", f"--socket={path}", *flags]
+        # Unlike a flag, the variable also suits the last release.
+        start = ["env", "GOSSIP_IN_MEMORY=true"]
+        start += [binary, "agent", "--bind=127.0.0.1:0", f"--socket={path}", *flags]
         start += [f"--name={Path(folder).name}", f"--cluster=bench-{os.getpid()}"]
         if seed:
             with closing(Client(seed)) as client:

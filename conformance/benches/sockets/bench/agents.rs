@@ -73,7 +73,8 @@ impl Namespace {
         // Both agents take settings from the environment.
         command
             .env_clear()
-            .envs(env::var_os("PATH").map(|path| ("PATH", path)));
+            .envs(env::var_os("PATH").map(|path| ("PATH", path)))
+            .envs(AGENT_VARIABLES);
         command
     }
 
@@ -91,6 +92,11 @@ impl Namespace {
         Ok((bytes.parse()?, packets.parse()?))
     }
 }
+
+/// Lets an agent run without a store, and log its values. Unlike flags, these also suit the last
+/// release.
+pub(crate) const AGENT_VARIABLES: [(&str, &str); 2] =
+    [("GOSSIP_IN_MEMORY", "true"), ("GOSSIP_LOG_REDACT", "false")];
 
 struct Agents {
     is_serf: bool,

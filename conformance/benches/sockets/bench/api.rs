@@ -58,6 +58,7 @@ fn agent(bench: &Bench, flags: &[&str]) -> Outcome<f64> {
         Command::new("sh")
             .env_clear()
             .envs(env::var_os("PATH").map(|path| ("PATH", path)))
+            .envs(crate::agents::AGENT_VARIABLES)
             .args(["-c", r#"exec "$0" "$@" >/dev/null"#])
             .arg(&bench.current.agent)
             .args([

@@ -30,15 +30,12 @@ FLAP_RUNNING_SECONDS = 5
 @dataclass(frozen=True)
 class Gossip:
     program: str
-    preset: str = "lan"
     key: bytes | None = None
-    # Overrides the preset's `acceptable_pause`.
-    pause: float | None = None
+    # The default of an embedded node.
+    trusts_refusals: bool = False
 
     def command(self, host: Host, seed: Host) -> list[str]:
-        variables = [f"GOSSIP_PRESET={self.preset}"]
-        if self.pause is not None:
-            variables.append(f"GOSSIP_PROTOCOL_ACCEPTABLE_PAUSE={self.pause}")
+        variables = ["GOSSIP_PROTOCOL_TRUST_REFUSALS=true"] if self.trusts_refusals else []
         return ["env", *variables, *agent_command(self.program, host, seed, self.key), "--json"]
 
     def parse(self, line: str) -> tuple[str, bool] | None:

@@ -11,7 +11,9 @@ def control_socket(host: Host) -> str:
 
 
 def agent_command(program: str, host: Host, seed: Host, key: bytes | None) -> list[str]:
-    command = [program, "agent", "--name", host.name, "--socket", control_socket(host)]
+    # Unlike flags, variables also suit the last release.
+    command = ["env", "GOSSIP_IN_MEMORY=true", "GOSSIP_ALLOW_PLAINTEXT=true"]
+    command += [program, "agent", "--name", host.name, "--socket", control_socket(host)]
     command += ["--bind", f"{host.ip}:{GOSSIP_PORT}", "--seed", f"{seed.ip}:{GOSSIP_PORT}"]
     if key:
         path = Path(f"/run/{host.name}.key")

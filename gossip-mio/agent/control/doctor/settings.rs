@@ -51,14 +51,17 @@ impl Control {
     pub(super) fn check_cluster_name(&self) -> Finding {
         let node = &self.config.node;
         let needs_key = self.encrypts && node.encryption == Encryption::Require;
+        let tls = self.config.tls.as_ref();
+        let needs_tls_name = tls.is_some_and(|tls| tls.name.is_some());
         let (is_fine, value) = match node.cluster.as_str() {
-            "" if needs_key || self.config.tls.is_some() => (true, "unnamed, but encrypted"),
+            "" if needs_key || needs_tls_name => (true, "unnamed, but encrypted"),
+            "" if tls.is_some() => (false, "unnamed, and open to every certificate of its CA"),
             "" => (false, "unnamed"),
             name => (true, name),
         };
         Finding::new("cluster", is_fine, value).advised(
             "a name or a key of its own",
-            "it merges with any unnamed cluster that reuses a seed's address. Require encryption, and give new clusters a --cluster name",
+            "it merges with any unnamed cluster that reuses a seed's address. Require a key or a --tls-name, and give new clusters a --cluster name",
         )
     }
 }
