@@ -23,7 +23,8 @@ use crate::adapter::gossip_core::{
 };
 use crate::adapter::transport::{Datagrams, MemoryNetwork, Transport};
 use crate::adapter::{
-    Builder, Config, Events, Handle, LeaveError, NoAgreement, SpawnError, TransportKind, spawn,
+    Builder, Config, Events, Handle, LeaveError, MapUpdate, MemberFilter, NoAgreement, SpawnError,
+    TransportKind, spawn,
 };
 
 fn config(name: &str) -> Config {
@@ -124,6 +125,7 @@ fn a_node_finds_its_cluster_by_seeds_that_it_is_given_later() {
 fn the_unspecified_address_must_not_be_advertised() {
     let mut config = config("a");
     config.bind = "0.0.0.0:0".parse().unwrap();
+    config.allow_plaintext = true;
     config.advertise = Some(config.bind);
     let refused = block_on(spawn(config.clone())).unwrap_err();
     assert!(refused.to_string().contains("advertise"), "{refused}");
@@ -135,6 +137,69 @@ fn the_unspecified_address_must_not_be_advertised() {
         advertised.to_string(),
         format!("127.0.0.1:{}", node.local_addr().port())
     );
+}
+
+#[test]
+fn an_unprotected_node_does_not_start_off_loopback() {
+    let mut wildcard = config("a");
+    wildcard.bind = "0.0.0.0:0".parse().unwrap();
+    let mut advertised = config("a");
+    advertised.advertise = Some("192.0.2.1:7946".parse().unwrap());
+    let socket = UdpSocket::bind(wildcard.bind).unwrap();
+    for builder in [
+        Builder::new(wildcard),
+        Builder::new(advertised),
+        Builder::new(config("a")).socket(socket),
+    ] {
+        let refused = block_on(builder.spawn()).unwrap_err();
+        assert!(
+            matches!(refused, SpawnError::Unprotected { .. }),
+            "{refused}"
+        );
+    }
+}
+
+#[test]
+fn watches_begin_once_the_node_has_the_map_of_its_cluster() {
+    block_on(async {
+        let (a, _) = start("a", Vec::new()).await;
+        a.map().put("color", "blue").unwrap();
+        a.member_state().put("shard", "1").unwrap();
+        let mut config = config("b");
+        config.node.seeds_to_come = true;
+        let (b, _) = spawn(config).await.unwrap();
+        b.map().put("local", "yes").unwrap();
+        b.member_state().put("shard", "2").unwrap();
+        assert!(b.map().get("local").is_some());
+
+        let mut map = b.map().watch_prefix("");
+        let mut pages = b.map().watch_pages("");
+        let mut state = b.member_state().watch_prefix("");
+        let mut members = b.member_state().watch_members(MemberFilter::all(), "");
+        let mut absent = b.map().watch_prefix("absent/");
+        assert!(future::poll_once(map.next()).await.is_none());
+        assert!(future::poll_once(pages.next()).await.is_none());
+        assert!(future::poll_once(state.next()).await.is_none());
+        assert!(future::poll_once(members.next()).await.is_none());
+        #[cfg(feature = "json")]
+        {
+            let mut json = b.map().watch_json::<u8>("absent");
+            assert!(future::poll_once(json.next()).await.is_none());
+        }
+        let mut unsynced = b.map().watch_pages("").allow_unsynced();
+        assert_eq!(soon(unsynced.next()).await.unwrap().entries.len(), 1);
+
+        // No key wakes this watch, and its own thread polls it only when it is woken.
+        assert!(future::poll_once(absent.next()).await.is_none());
+        let first = thread::spawn(|| absent.into_iter().next_timeout(Duration::from_secs(30)));
+        b.set_seeds(&[a.local_addr().to_string()]).unwrap();
+        first.join().unwrap().unwrap();
+        let snapshot = soon(map.next()).await;
+        assert!(matches!(snapshot, Some(MapUpdate::Snapshot(it)) if it.len() == 2));
+        assert!(soon(pages.next()).await.unwrap().starts_snapshot);
+        assert!(soon(state.next()).await.is_some());
+        assert_eq!(soon(members.next()).await.unwrap().len(), 2);
+    });
 }
 
 #[test]
@@ -284,10 +349,11 @@ fn a_node_is_ready_once_it_has_reached_its_cluster() {
         let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
         let (a, _events) = start("a", Vec::new()).await;
         let (b, mut events) = start("b", vec![silent.local_addr().unwrap().to_string()]).await;
-        assert!(events.any(|event| event == Event::MapSynced).await);
-        assert_eq!(b.readiness(), Readiness::NoSeedAnswered);
+        poll_while(|| b.readiness() != Readiness::NoSeedAnswered).await;
+        assert!(!b.read(Node::has_cluster_map));
         b.set_seeds(&[a.local_addr().to_string()]).unwrap();
-        poll_while(|| b.readiness() != Readiness::Ready).await;
+        assert!(soon(events.any(|event| event == Event::MapSynced)).await);
+        assert_eq!(b.readiness(), Readiness::Ready);
     });
 }
 

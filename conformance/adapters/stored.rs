@@ -79,3 +79,17 @@ fn a_stopped_node_reports_a_failed_commit() {
         assert_eq!(left, Err(LeaveError::Store(CloseError::Removed)));
     });
 }
+
+#[test]
+fn dropping_the_last_handle_saves_and_closes_the_store() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("a.redb");
+    for is_restart in [false, true] {
+        let store = Store::open(&path, Duration::from_secs(3600)).unwrap();
+        let (handle, _) = block_on(restore(config("a"), store)).unwrap();
+        assert_eq!(handle.map().get("shape").is_some(), is_restart);
+        handle.map().put("color", "blue").unwrap();
+        block_on(handle.flush(LIMIT)).unwrap();
+        handle.map().put("shape", "round").unwrap();
+    }
+}

@@ -13,10 +13,13 @@
 //! A handle creates further consumers, each a [`Source`] that
 //! [`stream_types`](crate::stream_types) wraps in an iterator or a stream.
 //!
+//! A [`SharedPump`] and its [`Takeover`] complete the leave of a node that is dropped.
+//!
 //! Nothing here opens a socket or starts a thread, and the caller supplies the [`Clock`], the
 //! [`Network`] and the [`Storage`]. Every wait, including the event loop's, registers a `Waker`.
 
 mod coalescing;
+mod departure;
 mod driver;
 mod hand_over;
 mod heap;
@@ -71,6 +74,7 @@ use crate::node::Node;
 use router::Router;
 use state::NodeClock;
 
+pub use departure::{SharedPump, Takeover, Timing};
 pub use driver::{Driver, Next};
 pub use hand_over::Replication;
 pub use map_view::{Counter, MapView};

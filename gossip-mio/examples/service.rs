@@ -1,7 +1,7 @@
 //! The tokio service from `docs/getting-started.md`: joins an encrypted cluster, advertises a
 //! role, writes the shared map, follows the databases, and leaves on Ctrl-C.
 //!
-//! `cargo run -p gossip-mio --features encryption --example service -- KEY_FILE SEED…`
+//! `cargo run -p gossip-mio --example service -- KEY_FILE SEED…`
 
 use std::error::Error;
 use std::process::ExitCode;

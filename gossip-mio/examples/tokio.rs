@@ -5,6 +5,8 @@
 //! cargo run -p gossip-mio --example tokio -- a 127.0.0.1:7946
 //! cargo run -p gossip-mio --example tokio -- b 127.0.0.1:7947 127.0.0.1:7946
 //! ```
+//!
+//! Off loopback, a node needs a key: see the example `service`.
 
 use std::error::Error;
 

@@ -9,8 +9,11 @@
 //! - [`Events`], an iterator over the node's bounded event queue. A stalled consumer never blocks
 //!   the node, and receives `Event::Lagged` if it has missed events.
 //!
-//! An idle node sleeps until its next deadline. The node stops when it has left, when
-//! [`Handle::shutdown`] is called, or when every [`Handle`] and the [`Events`] have been dropped.
+//! An idle node sleeps until its next deadline. The node stops when it has left, or when
+//! [`Handle::shutdown`] is called. Once every [`Handle`] and the [`Events`] have been dropped, it
+//! leaves. The last drop blocks for at most 2 s, until a peer has the node's writes.
+//!
+//! Off loopback, a node [needs a key or TLS](Config::check_protection).
 //!
 //! Two nodes that discover each other:
 //!
@@ -37,7 +40,7 @@
 //!
 //! - `async`: the `nonblocking` module, an async API for tokio, smol or any other runtime.
 //! - `store`: persistence of the map, the attributes and peers' addresses (`restore`).
-//! - `encryption`: authenticated encryption with shared keys.
+//! - `encryption` (default): authenticated encryption with shared keys.
 //! - `fast-encryption`: `encryption` in assembly, on x86-64 and AArch64. Needs a C compiler.
 //! - `json`: JSON documents in the shared map.
 //! - `serde`: serde support for events, commands, members and metrics.

@@ -5,6 +5,9 @@
 //! None of them needs a runtime's timers, because the node's thread tracks the timeouts. All
 //! futures are cancel-safe: dropping one loses no event and leaves no state in the node.
 //!
+//! Dropping the last handle makes the node leave, and blocks for at most 2 s, until a peer has its
+//! writes. After [`Handle::leave_and_wait`], the drop does not block.
+//!
 //! # Why the node has its own thread
 //!
 //! The failure detector depends on regular heartbeats. If the node were a task, another task that

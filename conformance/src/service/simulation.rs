@@ -345,6 +345,14 @@ impl Simulation {
             let (host, life) = (HostId::at(node).number(), host.starts);
             lock(&store.disk).crash(&mut seeds.rng(Stream::Disk { host, life }));
         }
+        self.kill_tasks(node);
+    }
+
+    fn kill_tasks(&mut self, node: usize) {
+        // A node whose event loop is merely dropped would announce that it leaves.
+        if let Some(handle) = &self.host(node).handle {
+            context::without_logging(|| handle.shutdown());
+        }
         self.executor.kill(node);
     }
 
@@ -435,7 +443,7 @@ impl Simulation {
 
 impl Drop for Simulation {
     fn drop(&mut self) {
-        (0..self.hosts.len()).for_each(|node| self.executor.kill(node));
+        (0..self.hosts.len()).for_each(|node| self.kill_tasks(node));
         self.recorder.exit();
         // A captured run is one of many, and gets a report instead.
         if std::thread::panicking() && Run::update(|_| {}).is_none() {

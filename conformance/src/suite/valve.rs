@@ -112,6 +112,10 @@ impl<R: Reactor> Reactor for Valved<R> {
         }
         Ok(Box::new(Valved(self.0.stream(stream)?, self.1.clone())))
     }
+
+    fn drops_tasks(&self) -> bool {
+        self.0.drops_tasks()
+    }
 }
 
 impl DatagramSocket for Valved<Box<dyn DatagramSocket>> {

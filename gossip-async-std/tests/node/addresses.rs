@@ -27,6 +27,7 @@ const SETUP: &str = "
 fn join(bind: &str, advertise: Option<&str>, seed: &str) -> String {
     let [a, mut b] = [("a", bind), ("b", "[::]:0")].map(|(name, bind)| {
         let mut config = Config::new(name, gossip_net::parse_address(bind).unwrap());
+        config.allow_plaintext = true;
         config.node = gossip_core::Config::local();
         config
     });

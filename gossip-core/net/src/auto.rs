@@ -150,6 +150,11 @@ impl Transport for Auto {
         self.tcp.set_node(advertised, interval);
     }
 
+    fn detach_from_reactor(&mut self) -> bool {
+        let is_udp_detached = self.udp.detach_from_reactor();
+        self.tcp.detach_from_reactor() && is_udp_detached
+    }
+
     fn has_segmentation_offload(&self) -> bool {
         self.udp.has_segmentation_offload()
     }

@@ -8,7 +8,7 @@ use std::time::{Instant, SystemTime};
 use gossip_core::Compression;
 use gossip_core::adapter::transport::Transport;
 use gossip_core::adapter::{Clock, Config, SpawnError, TlsError, TransportKind};
-use gossip_core::host::{self, Pump, Storage};
+use gossip_core::host::{self, Pump, SharedPump, Storage, Timing};
 
 use crate::address_watch::AddressWatch;
 use crate::advertise::System;
@@ -212,6 +212,10 @@ impl Builder {
             placement.config.bind = placement.local;
         }
         let random = self.seed.map_or_else(system_random, |seed| Ok(seed.0))?;
+        let timing = match self.clock {
+            Some(_) => Timing::Virtual,
+            None => Timing::Real,
+        };
         let clock = self.clock.unwrap_or_else(|| Arc::new(SystemClock));
         // A custom transport need not use the host's interfaces.
         let address_watch = kind.and(placement.config.advertise).and_then(|advertised| {
@@ -236,8 +240,21 @@ impl Builder {
         let (config, local) = (&placement.config, placement.local);
         let (owner, events, driver) =
             host::start(config, local, random, clock, network, self.store)?;
-        let event_loop = EventLoop(Pump::new(driver, transport));
-        Ok((Handle { owner, tls }, Events(events), event_loop))
+        let pump = SharedPump::new(Pump::new(driver, transport), timing);
+        // A thread or a global executor just stops when `main` returns.
+        let may_stop_unnoticed = reactor.is_some_and(|it| !it.drops_tasks());
+        let needs_takeover = may_stop_unnoticed && timing == Timing::Real;
+        let takeover = needs_takeover.then(|| Arc::new(pump.takeover()));
+        let handle = Handle {
+            owner,
+            tls,
+            _takeover: takeover.clone(),
+        };
+        let events = Events {
+            stream: events,
+            _takeover: takeover,
+        };
+        Ok((handle, events, EventLoop(pump)))
     }
 }
 

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use gossip_core::adapter::Next;
-use gossip_core::host::Pump;
+use gossip_core::host::SharedPump;
 
 /// Moves a node's datagrams and runs its timers. It starts no thread and never sleeps.
 ///
@@ -15,11 +15,13 @@ use gossip_core::host::Pump;
 /// as that says, and calls [`finish`](Self::finish) at the end. Peers mark the node down if its
 /// turns are late by several intervals, so nothing else in the loop may block for that long.
 ///
-/// Dropping it stops the node and saves the store, and [`Handle::join`](crate::Handle::join) then
-/// returns an error.
+/// Dropping it makes the node leave, as when a runtime ends. The drop sends the pending writes,
+/// blocks for at most 2 s until a peer has them, and closes the store. With a custom transport or
+/// clock, it only sends. [`Handle::join`](crate::Handle::join) then returns an error. To simulate a
+/// crash, call [`Handle::shutdown`](crate::Handle::shutdown) first.
 #[derive(Debug)]
 #[must_use = "a node does nothing unless its event loop runs"]
-pub struct EventLoop(pub(crate) Pump);
+pub struct EventLoop(pub(crate) SharedPump);
 
 impl EventLoop {
     /// Runs the node until it has left, is stopped or loses its transport. `sleep` is the runtime's

@@ -2,11 +2,12 @@
 
 use std::future::pending;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant, SystemTime};
 
 use futures_core::Stream;
-use gossip_core::host::{EventStream, Host, Owner, yield_on_error};
+use gossip_core::host::{EventStream, Host, Owner, Takeover, yield_on_error};
 use gossip_core::{CommandError, Event};
 
 use crate::tls::Tls;
@@ -44,6 +45,8 @@ use crate::tls::Tls;
 pub struct Handle {
     pub(crate) owner: Owner,
     pub(crate) tls: Option<Tls>,
+    /// Declared after `owner`, whose drop begins the leave that this completes.
+    pub(crate) _takeover: Option<Arc<Takeover>>,
 }
 
 gossip_core::handle_methods!(async);
@@ -103,17 +106,21 @@ gossip_core::stream_types!(async);
 
 /// A node's events, as a stream that ends when the node has stopped. It keeps the node running.
 #[derive(Debug)]
-pub struct Events(pub(crate) EventStream);
+pub struct Events {
+    pub(crate) stream: EventStream,
+    /// Declared last, as in [`Handle`].
+    pub(crate) _takeover: Option<Arc<Takeover>>,
+}
 
 impl Events {
     /// Polls for the next event without registering a waker.
     pub fn poll_now(&mut self) -> Poll<Option<Event>> {
-        self.0.try_next()
+        self.stream.try_next()
     }
 
     /// Polls for the next event, like [`Stream::poll_next`] but without pinning.
     pub fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<Event>> {
-        self.0.poll_next(cx)
+        self.stream.poll_next(cx)
     }
 }
 

@@ -30,7 +30,7 @@
 //!
 //! # Features
 //!
-//! - `encryption`: authenticated encryption with shared keys.
+//! - `encryption` (default): authenticated encryption with shared keys.
 //! - `fast-encryption`: the same, with the assembly of `ring`. Needs a C compiler.
 //! - `json`: typed values in the shared map.
 //! - `serde`: Serde support for configuration, events, commands, members and metrics.
@@ -49,6 +49,7 @@ mod builder;
 mod builtin;
 #[doc(hidden)]
 pub mod connection_pool;
+mod detached;
 mod event_loop;
 mod handle;
 mod interfaces;

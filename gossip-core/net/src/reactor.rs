@@ -30,6 +30,14 @@ pub trait Reactor: Debug + Send + Sync {
     /// `WouldBlock`. If it waits for the runtime's next poll, a connection flood can displace it
     /// before its first bytes are read.
     fn stream(&self, stream: TcpStream) -> io::Result<Box<dyn Stream>>;
+
+    /// Whether the runtime drops its tasks before the process exits, as tokio does. Default `false`.
+    ///
+    /// If so, dropping a node's last handle never blocks, because the
+    /// [`EventLoop`](crate::EventLoop) completes the leave. Otherwise that drop completes it.
+    fn drops_tasks(&self) -> bool {
+        false
+    }
 }
 
 /// A direction of I/O.

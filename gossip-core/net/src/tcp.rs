@@ -23,6 +23,7 @@ use socket2::SockRef;
 
 use crate::arrivals::Arrivals;
 use crate::connection_pool::{Action, ConnectionId, Mode, Options, Pool, Route};
+use crate::detached::{Detached, NoReactor};
 use crate::mapping::AddressMap;
 use crate::reactor::{Listener, Reactor};
 use crate::refusals::Refusals;
@@ -59,6 +60,8 @@ pub(crate) struct Tcp {
     connections: BTreeMap<ConnectionId, Connection>,
     ready: ReadyQueue,
     listener: Box<dyn Listener>,
+    /// A duplicate of the listener, which takes its place without the reactor. `None` once it has.
+    spare_listener: Option<Detached<TcpListener>>,
     accept_paused_until: Option<Instant>,
     local: SocketAddr,
     addresses: AddressMap,
@@ -107,6 +110,7 @@ impl Tcp {
             connections: BTreeMap::new(),
             ready: ReadyQueue::default(),
             local,
+            spare_listener: Some(Detached::duplicate(&SockRef::from(&listener))?),
             listener: reactor.listener(listener)?,
             accept_paused_until: None,
             addresses,
@@ -314,6 +318,12 @@ impl Tcp {
 
     /// Serves the ready connections in rotation, one read each, until a limit is reached.
     fn serve_ready(&mut self, now: Instant, datagrams: &mut Datagrams) {
+        // Without a reactor, nothing says which connections are ready.
+        if self.spare_listener.is_none() {
+            for connection in self.connections.values() {
+                self.ready.push(&connection.ticket);
+            }
+        }
         for _ in 0..MAX_READS_PER_TURN {
             let Some(id) = self.ready.pop() else {
                 return;
@@ -442,6 +452,15 @@ impl Transport for Tcp {
     fn set_node(&mut self, advertised: SocketAddr, interval: Duration) {
         self.pool.set_advertised(advertised);
         self.pool.set_interval(interval);
+    }
+
+    fn detach_from_reactor(&mut self) -> bool {
+        if let Some(listener) = self.spare_listener.take() {
+            self.listener = Box::new(listener);
+            self.reactor = Arc::new(NoReactor);
+            self.connections.values_mut().for_each(Connection::detach);
+        }
+        true
     }
 
     fn carries_large_datagrams(&self) -> bool {

@@ -33,8 +33,9 @@ use crate::{Builder, Config, Events, Handle, SpawnError};
 pub use clock::TokioClock;
 pub use reactor::Tokio;
 
-/// Starts a node on the current runtime. It begins to join immediately, and stops at the latest
-/// when the runtime shuts down.
+/// Starts a node on the current runtime. It begins to join immediately, and leaves at the latest
+/// when the runtime shuts down. That shutdown blocks for at most 2 s, until a peer has the node's
+/// writes.
 ///
 /// # Errors
 /// [`SpawnError`] gives the cause and the remedy. Nothing is left running.

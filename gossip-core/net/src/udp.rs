@@ -29,6 +29,7 @@ use self::receive::Receiver;
 use self::send::Sender;
 use self::stall::Stall;
 use crate::arrivals::Arrivals;
+use crate::detached::Detached;
 use crate::reactor::{DatagramSocket, Direction, Reactor};
 
 /// How often a reactor may find a full socket writable before the transport stops relying on it.
@@ -175,6 +176,14 @@ impl Transport for Udp {
 
     fn has_segmentation_offload(&self) -> bool {
         self.sender.is_offloading()
+    }
+
+    fn detach_from_reactor(&mut self) -> bool {
+        let Ok(socket) = Detached::<UdpSocket>::duplicate(&self.socket.socket()) else {
+            return false;
+        };
+        self.socket = Box::new(socket);
+        true
     }
 
     fn carries_large_datagrams(&self) -> bool {

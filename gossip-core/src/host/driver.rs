@@ -39,6 +39,8 @@ pub struct Driver {
     pub(super) stalls: Stalls,
     /// When the seed resolver must next be polled.
     seed_deadline: Option<Instant>,
+    /// When the leave of a dropped node needs the next turn.
+    leave_deadline: Option<Instant>,
     /// The node's address and gossip interval at the start of the turn.
     pub(super) node_settings: Option<(SocketAddr, Duration)>,
     /// What the transport has reported for this turn.
@@ -68,6 +70,7 @@ impl Driver {
             last_turn: Instant::ORIGIN,
             stalls: Stalls::default(),
             seed_deadline: None,
+            leave_deadline: None,
             node_settings: None,
             has_segmentation_offload: false,
         }
@@ -109,6 +112,7 @@ impl Driver {
         }
         state.start_waiting_requests(now);
         self.seed_deadline = state.poll_seeds();
+        self.leave_deadline = state.hurry_leave();
         let own = state.node.member(state.node.id());
         self.node_settings = own.map(|own| (own.address(), state.node.interval()));
     }
@@ -209,6 +213,7 @@ impl Driver {
             state.waiters.next_deadline(),
             store_deadline,
             self.seed_deadline,
+            self.leave_deadline,
         ];
         self.deadline = state
             .coalescer

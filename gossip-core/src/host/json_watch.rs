@@ -44,6 +44,9 @@ impl<T: DeserializeOwned> Source for JsonSource<T> {
         };
         let id = self.waiter.id().0;
         let changed = poll_item(&self.waiter, waker, |state| {
+            if self.yielded.is_none() && !state.may_begin_watch() {
+                return None;
+            }
             // The prefix watch only wakes this one. Renewing it discards the changes of longer keys
             // without copying their values.
             state.node.remove_watch(id);

@@ -167,6 +167,9 @@ impl<'a> MapView<'a> {
     /// Each item brings the consumer to a state that the map had at one instant. A key that is
     /// written repeatedly between two items appears once, with its latest value.
     ///
+    /// The first snapshot waits until the node [has its cluster's map](crate::Node::has_cluster_map).
+    /// If the node stops before that, the watch ends without an item.
+    ///
     /// If more than 4,096 keys under the prefix change between two items, the next item is a new
     /// snapshot. Snapshots are read in pages, so a large one does not stall the node.
     #[must_use]
@@ -232,7 +235,8 @@ impl MapView<'_> {
     }
 
     /// Watches a document: yields the current result of [`MapView::get_json`], and then the latest
-    /// one whenever the value differs. A slow consumer skips intermediate values.
+    /// one whenever the value differs. A slow consumer skips intermediate values. The first item
+    /// waits until the node [has its cluster's map](crate::Node::has_cluster_map).
     ///
     /// A value that does not decode yields an error, and the watch continues. An invalid key yields
     /// an error, and the watch ends.

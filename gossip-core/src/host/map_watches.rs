@@ -67,6 +67,14 @@ pub struct MapPage {
 pub struct PageWatch(pub(super) PrefixSource);
 
 impl PageWatch {
+    /// Makes the watch begin without waiting for the cluster's map. Its first snapshot may then be
+    /// empty or partial, and the rest arrives as changes.
+    #[must_use]
+    pub const fn allow_unsynced(mut self) -> Self {
+        self.0.has_begun = true;
+        self
+    }
+
     /// Skips all pending pages, including the first snapshot, and returns whether there were any.
     pub fn mark_seen(&mut self) -> bool {
         self.0.mark_seen()

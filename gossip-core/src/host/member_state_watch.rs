@@ -126,6 +126,9 @@ impl Stream for MemberStateWatch {
         let id = self.waiter.id();
         // One lock covers both reads, so that no member appears with another generation's state.
         let changes = poll_item(&self.waiter, Some(cx.waker()), |state| {
+            if self.revision == 0 && !state.may_begin_watch() {
+                return None;
+            }
             let watcher = state.state_watchers.get_mut(&id)?;
             let updates: Vec<_> = iter::from_fn(|| state.node.poll_state_watch(watcher)).collect();
             state.member_views.refresh(&state.node, &mut state.waiters);

@@ -2,18 +2,28 @@
 
 use alloc::sync::Arc;
 use core::ops::Deref;
+use core::time::Duration;
 
 use super::state::Host;
-use crate::node::Standing;
+use crate::node::{Patience, Standing};
 
-/// A [`Host`] that keeps the node running. The node stops when the last clone is dropped, unless
-/// it is leaving.
+/// The longest time for which a drop blocks, apart from closing a store.
+pub(super) const DROP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The part of that time in which the transport sends the last datagrams.
+pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// The part in which the node waits for a peer to confirm its data.
+pub(super) const HAND_OVER_TIMEOUT: Duration = DROP_TIMEOUT.saturating_sub(FLUSH_TIMEOUT);
+
+/// A [`Host`] that keeps the node running. The node leaves its cluster when the last clone is
+/// dropped. The drop only begins the leave, and the event loop carries it out.
 #[derive(Clone, Debug)]
-pub struct Owner(Arc<StopOnDrop>);
+pub struct Owner(Arc<LeaveOnDrop>);
 
 impl Owner {
     pub(super) fn new(host: Host) -> Self {
-        Self(Arc::new(StopOnDrop(host)))
+        Self(Arc::new(LeaveOnDrop(host)))
     }
 }
 
@@ -26,14 +36,17 @@ impl Deref for Owner {
 }
 
 #[derive(Debug)]
-struct StopOnDrop(Host);
+struct LeaveOnDrop(Host);
 
-impl Drop for StopOnDrop {
+impl Drop for LeaveOnDrop {
     fn drop(&mut self) {
         let mut state = self.0.lock();
-        // The event loop exits by itself when a leave ends, which `leave_timeout` bounds.
-        if !matches!(state.node.standing(), Standing::Leaving | Standing::Left) {
-            state.stop();
+        state.has_owner = false;
+        if matches!(state.node.standing(), Standing::Leaving | Standing::Left) {
+            state.patience.get_or_insert(Patience::Graceful);
+            state.request_turn();
+        } else {
+            state.leave_within(HAND_OVER_TIMEOUT);
         }
     }
 }

@@ -48,6 +48,8 @@ pub(super) struct PrefixSource {
     extra_budget: usize,
     /// Whether the last step left nothing to read.
     is_idle: bool,
+    /// Whether the watch no longer waits for the cluster's map.
+    pub(super) has_begun: bool,
 }
 
 /// What one step read under the lock.
@@ -76,6 +78,7 @@ impl Host {
             changes: BTreeMap::new(),
             extra_budget: 0,
             is_idle: false,
+            has_begun: false,
         }
     }
 }
@@ -85,6 +88,13 @@ impl PrefixSource {
         let id = self.waiter.id().0;
         let is_idle = self.is_idle;
         self.waiter.check(waker, |state| {
+            self.has_begun = self.has_begun || state.may_begin_watch();
+            if !self.has_begun && state.has_ended() {
+                return Poll::Ready(Step::Ended);
+            }
+            if !self.has_begun {
+                return Poll::Pending;
+            }
             let node = &mut *state.node;
             if node.take_watch_overflow(id) {
                 log!(

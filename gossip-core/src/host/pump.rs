@@ -49,8 +49,10 @@ const WSAENETRESET: i32 = 10052;
 /// waits for the waker or the timeout, and repeats. Then it calls [`finish`](Self::finish).
 pub struct Pump {
     // The transport is dropped first, so that its address is free when the node has ended.
-    transport: Box<dyn Transport>,
-    driver: Driver,
+    pub(super) transport: Box<dyn Transport>,
+    pub(super) driver: Driver,
+    /// Cleared for the last turns of a node whose transport may have lost its runtime.
+    pub(super) is_receiving: bool,
     inbound: Datagrams,
     /// The batch being sent. While the transport refuses it, later datagrams stay in the node.
     outbound: Datagrams,
@@ -83,6 +85,7 @@ impl Pump {
         Self {
             transport,
             driver,
+            is_receiving: true,
             inbound: Datagrams::new(),
             outbound: Datagrams::new(),
             is_offered: false,
@@ -141,6 +144,11 @@ impl Pump {
         self.driver.finish(outcome);
     }
 
+    /// Whether the node has left, and only its last datagrams remain to be sent.
+    pub(super) const fn is_flushing(&self) -> bool {
+        self.flush_deadline.is_some()
+    }
+
     /// The number of datagrams that this turn may handle. A busy executor must not limit the rate.
     fn receive_budget(&mut self) -> usize {
         if let Some(at) = self.yielded_at.take() {
@@ -154,6 +162,9 @@ impl Pump {
 
     fn receive(&mut self, cx: &mut Context<'_>) -> io::Result<Retry> {
         let mut budget = self.receive_budget();
+        if !self.is_receiving {
+            return Ok(None);
+        }
         while budget > 0 {
             if self.inbound.is_empty() {
                 let result = self.transport.poll_receive(cx, &mut self.inbound);

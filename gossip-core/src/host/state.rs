@@ -25,7 +25,7 @@ use crate::adapter::faults::Faults;
 use crate::adapter::items::{CloseError, NameTaken};
 use crate::api::command::{Command, CommandError};
 use crate::base::time::{Instant, UnixTime};
-use crate::node::{Node, ReplicationWait, StateWatcher};
+use crate::node::{Node, Patience, ReplicationWait, StateWatcher};
 
 /// A shared reference to a node. Unlike an [`Owner`](super::Owner), it does not keep it running.
 #[derive(Clone, Debug)]
@@ -59,6 +59,12 @@ pub(super) struct State {
     /// Mutable access waits for the map reads in progress.
     pub(super) node: Leased<Node>,
     pub(super) phase: Phase,
+    /// Whether a handle or the event stream still exists.
+    pub(super) has_owner: bool,
+    /// Set once the last owner or the event loop has been dropped, which makes the node leave.
+    pub(super) patience: Option<Patience>,
+    /// Whether a watch has found that the cluster's map has not arrived.
+    is_map_awaited: bool,
     /// Whether a panic under the lock may have left the node inconsistent.
     pub(super) has_panicked: bool,
     pub(super) faults: Faults,
@@ -109,6 +115,9 @@ impl Host {
         let state = Arc::new(PriorityLock::new(State {
             node,
             phase: Phase::Running,
+            has_owner: true,
+            patience: None,
+            is_map_awaited: false,
             has_panicked: false,
             faults: Faults::default(),
             close_error: None,
@@ -259,8 +268,19 @@ impl State {
             .poll_seeds(now, &mut self.node, &mut self.faults)
     }
 
+    /// Whether a watch may yield its first item. If not, it is woken when it may.
+    pub(super) fn may_begin_watch(&mut self) -> bool {
+        let has_map = self.node.has_cluster_map();
+        self.is_map_awaited |= !has_map;
+        has_map
+    }
+
     /// Wakes the watches whose state has changed, and the consumers that have a message or an event.
     pub(super) fn wake_consumers(&mut self) {
+        if self.is_map_awaited && self.node.has_cluster_map() {
+            self.is_map_awaited = false;
+            self.waiters.wake(Interest::Item);
+        }
         self.router.wake_receivers(&self.node, &mut self.waiters);
         self.member_views.refresh(&self.node, &mut self.waiters);
         for id in self.node.changed_watches() {

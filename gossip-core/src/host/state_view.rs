@@ -110,6 +110,8 @@ impl<'a> StateView<'a> {
     /// The watch yields a snapshot of each member that has such a key, and then the changes of its
     /// keys and its status, until its state ends. A slow consumer skips intermediate values, and
     /// gets a new snapshot of a member that has changed more than 4,096 keys meanwhile.
+    ///
+    /// It yields nothing until the node [has its cluster's map](crate::Node::has_cluster_map).
     #[must_use]
     #[doc(alias = "subscribe_event")]
     pub fn watch_prefix(&self, prefix: impl AsRef<str>) -> StateWatch {
@@ -117,7 +119,10 @@ impl<'a> StateView<'a> {
         let state = &mut *self.host.lock();
         let watcher = state.node.begin_state_watch(prefix);
         state.state_watchers.insert(waiter.id(), watcher);
-        StateWatch(waiter)
+        StateWatch {
+            waiter,
+            has_begun: false,
+        }
     }
 
     /// Watches the members that match `filter`, each with its attributes and the keys of its state
@@ -127,6 +132,8 @@ impl<'a> StateView<'a> {
     /// Each list shows one instant. The watch keeps a copy of all state under the prefix, and locks
     /// the node while it makes the first one. [`StateView::watch_prefix`] copies one member at a
     /// time instead.
+    ///
+    /// It yields nothing until the node [has its cluster's map](crate::Node::has_cluster_map).
     #[must_use]
     #[doc(alias = "live_nodes_watcher")]
     pub fn watch_members(&self, filter: MemberFilter, prefix: impl AsRef<str>) -> MemberStateWatch {
@@ -139,14 +146,23 @@ impl<'a> StateView<'a> {
 /// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
 /// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
 #[derive(Debug)]
-pub struct StateWatch(Waiter);
+pub struct StateWatch {
+    waiter: Waiter,
+    /// Whether the watch no longer waits for the cluster's map.
+    has_begun: bool,
+}
 
 impl Stream for StateWatch {
     type Item = StateUpdate;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<StateUpdate>> {
-        poll_item(&self.0, Some(cx.waker()), |state| {
-            let watcher = state.state_watchers.get_mut(&self.0.id())?;
+        let Self { waiter, has_begun } = self.get_mut();
+        poll_item(waiter, Some(cx.waker()), |state| {
+            *has_begun = *has_begun || state.may_begin_watch();
+            if !*has_begun {
+                return None;
+            }
+            let watcher = state.state_watchers.get_mut(&waiter.id())?;
             state.node.poll_state_watch(watcher)
         })
     }
@@ -163,8 +179,8 @@ impl IntoIterator for StateWatch {
 
 impl Drop for StateWatch {
     fn drop(&mut self) {
-        let state = &mut *self.0.lock();
-        if let Some(watcher) = state.state_watchers.remove(&self.0.id()) {
+        let state = &mut *self.waiter.lock();
+        if let Some(watcher) = state.state_watchers.remove(&self.waiter.id()) {
             state.node.end_state_watch(watcher);
         }
     }

@@ -311,12 +311,26 @@ fn a_dropped_event_loop_ends_every_wait() {
 }
 
 #[test]
-fn the_node_stops_when_its_last_owner_is_dropped() {
-    let (host, events, mut driver) = joining(None);
-    drop(host);
+fn a_node_without_peers_leaves_without_waiting_when_its_last_owner_is_dropped() {
+    let (owner, events, mut driver) = joining(None);
+    let host = Host::clone(&owner);
+    owner.command(put()).unwrap();
+    drop(owner);
     assert!(matches!(turn(&mut driver), Next::Wait(_)));
     drop(events);
+    // One turn for each push of the status.
+    for _ in 0..3 {
+        assert_eq!(turn(&mut driver), Next::Wait(Some(Duration::ZERO)));
+    }
     assert_eq!(turn(&mut driver), Next::Exit);
+    assert_eq!(host.read(Node::standing), crate::node::Standing::Left);
+}
+
+/// A watch that does not wait for the map, which a joining node lacks.
+fn watch_unsynced(host: &Host, prefix: &str) -> prefix_watch::PrefixSource {
+    let mut watch = host.watch_prefix(prefix);
+    watch.has_begun = true;
+    watch
 }
 
 fn put_at(host: &Host, key: &str, value: &str) {
@@ -330,7 +344,7 @@ fn a_snapshot_is_read_in_steps_and_includes_the_writes_between_them() {
     for n in 0..=prefix_watch::MAX_KEYS_PER_STEP {
         put_at(&host, &alloc::format!("k{n:04}"), "old");
     }
-    let (mut watch, wakeups) = (host.watch_prefix("k"), Arc::default());
+    let (mut watch, wakeups) = (watch_unsynced(&host, "k"), Arc::default());
     assert!(watch.poll_next(Some(&probe(&host, &wakeups))).is_pending());
     assert_eq!(wakeups.load(SeqCst), 1, "the next step is scheduled");
     put_at(&host, "k0000", "new");
@@ -374,7 +388,7 @@ fn watches_are_woken_only_by_changes_of_their_view() {
         host.command(Command::Set { key, value }).unwrap();
     };
     let filter = crate::adapter::MemberFilter::all().attribute("role", "db");
-    let (mut members, mut keys) = (host.watch_members(filter), host.watch_prefix("w/"));
+    let (mut members, mut keys) = (host.watch_members(filter), watch_unsynced(&host, "w/"));
     let wakeups = Arc::default();
     for is_first in [true, false] {
         assert_eq!(

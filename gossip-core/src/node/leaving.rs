@@ -56,6 +56,11 @@ impl Node {
         {
             return;
         }
+        self.end_draining();
+    }
+
+    /// Declares `Leaving`.
+    pub(super) fn end_draining(&mut self) {
         #[cfg(feature = "queries")]
         if let Some(departure) = self.local.departure_mut() {
             departure.has_unsent_answers = self.queries.responder.has_unsent_answers(self.env.now);

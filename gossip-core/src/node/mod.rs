@@ -18,6 +18,7 @@
 //! | [`outdated`] | refusing members whose release is too old |
 //! | [`commands`] | application commands |
 //! | [`leaving`] | the steps of a graceful leave |
+//! | `leaving_at_once` | the short leave of a node that is dropped |
 //! | `confirming` | asking members what they hold, for a leave or a replication wait |
 //! | [`clock`] | the wall clock, and recovery from skew |
 //! | [`upkeep`] | the order of the periodic work |
@@ -61,6 +62,8 @@ mod large_datagrams;
 mod readiness;
 
 mod leaving;
+#[cfg(feature = "std")]
+mod leaving_at_once;
 
 mod view;
 
@@ -151,6 +154,8 @@ pub use crate::protocol::local::readiness::Readiness;
 #[cfg(feature = "map")]
 pub use crate::protocol::shared_map::ReplicationWait;
 pub use encode::Transmit;
+#[cfg(feature = "std")]
+pub(crate) use leaving_at_once::Patience;
 pub use machine::Node;
 #[cfg(feature = "map")]
 pub use member_state::{StateOwner, StateSnapshot};

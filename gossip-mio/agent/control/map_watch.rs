@@ -105,7 +105,14 @@ impl MapLines {
             });
         }
         self.awaits_sync = false;
-        let start = || control.handle.map().watch_pages(&self.prefix).into_iter();
+        let start = || {
+            control
+                .handle
+                .map()
+                .watch_pages(&self.prefix)
+                .allow_unsynced()
+                .into_iter()
+        };
         let page = self.pages.get_or_insert_with(start).next_timeout(timeout)?;
         let entry = |(key, value): (Key, Option<Value>)| ChangedEntry {
             value: value.map(|value| control.shared_values.share(&key, value)),

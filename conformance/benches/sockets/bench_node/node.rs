@@ -44,6 +44,7 @@ pub(crate) fn run(
     options: &[&str],
 ) -> Outcome<()> {
     let mut config = Config::new(name, address.parse()?);
+    config.allow_plaintext = true;
     config.node.cluster = cluster.to_owned();
     config.node.max_map = 512 << 20;
     // With the default, a burst would measure the event queue instead of replication.

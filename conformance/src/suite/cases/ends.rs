@@ -2,8 +2,9 @@
 
 use std::thread;
 
-use gossip_core::{Command, Event, Generation, Status, UpCause};
+use gossip_core::{Command, Event, Generation, NodeId, Status, UpCause};
 
+use super::streams::{calls, equal, next, ok};
 use crate::suite::adapter::{Adapter, Events, Handle, NoEvent};
 use crate::suite::stage::{Check, Peer, Stage, check_stopped, ensure, fail, key, value};
 
@@ -218,4 +219,53 @@ pub(super) fn held<A: Adapter>(stage: &Stage<A>) -> Check {
     stage.until("an unreferenced node to stop", || {
         !stage.adapter.is_taken(address)
     })
+}
+
+/// A node that is dropped with nothing pending is reported as left, long before its next round.
+pub(super) fn dropped<A: Adapter>(stage: &Stage<A>) -> Check {
+    let mut a = stage.start_as(stage.slow_spec("a", &[]))?;
+    let mut b = stage.start_as(stage.slow_spec("b", &[&a]))?;
+    a.expect_up(&[b.id])?;
+    b.expect_up(&[a.id])?;
+    let id = b.id;
+    // The status follows this entry in the node's log, so it is of no use without it.
+    b.sets("last", "words")?;
+    drop(b);
+    expect_left(&mut a, id)?;
+    ensure(a.holds(id, "last", "words"), || {
+        "the last attribute of a dropped node has not arrived".into()
+    })
+}
+
+/// The writes and broadcasts of a node that is dropped right after them reach its peers.
+pub(super) fn dropped_with_data<A: Adapter>(stage: &Stage<A>) -> Check {
+    const KEYS: usize = 1000;
+    let [mut a, mut b, c] = stage.cluster()?;
+    let id = c.id;
+    let mut news = ok(calls(stage, &a)?.broadcasts("news"))?;
+    for number in 0..KEYS {
+        c.commands(Command::put(key(&format!("k{number}"))?, value("v")?))?;
+    }
+    ok(calls(stage, &c)?.broadcast("news", "bye"))?;
+    drop(c);
+    for peer in [&mut a, &mut b] {
+        expect_left(peer, id)?;
+        let last = key(&format!("k{}", KEYS - 1))?;
+        stage.until("the writes of a dropped node to arrive", || {
+            let last = last.clone();
+            peer.handle.read(move |node| node.get(&last).is_some())
+        })?;
+    }
+    match next(stage, &mut news)? {
+        Event::Broadcast { payload, .. } => equal(payload, value("bye")?),
+        other => fail(format!("expected the last broadcast, but got {other}")),
+    }
+}
+
+fn expect_left<A: Adapter>(peer: &mut Peer<A>, id: NodeId) -> Check {
+    peer.expect_event("that the dropped node has left", |event| match event {
+        Event::MemberLeft { id: left, .. } if *left == id => Some(()),
+        _ => None,
+    })?;
+    peer.check_no_failure_reported()
 }

@@ -157,6 +157,12 @@ pub fn cases<A: Adapter>() -> Vec<Case<A>> {
         case("a_node_that_is_shut_down_while_busy_stops", ends::busy).needs(&[RealTime]),
         case("a_node_runs_until_its_last_owner_is_dropped", ends::held)
             .needs(&[Sockets, Ownership]),
+        call("a_dropped_node_is_reported_as_left", ends::dropped).needs(&[Ownership]),
+        call(
+            "a_dropped_node_hands_over_its_data",
+            ends::dropped_with_data,
+        )
+        .needs(&[Ownership]),
         case(
             "unreachable_seeds_change_nothing",
             trouble::unreachable_seeds,

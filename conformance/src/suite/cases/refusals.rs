@@ -20,7 +20,6 @@ pub(super) fn unsupported<A: Adapter>(adapter: &A) -> Option<&'static str> {
 pub(super) fn closed_port<A: Adapter>(stage: &Stage<A>) -> Check {
     let start = |name, seeds: &[&_]| {
         let mut spec = stage.spec(name, seeds);
-        spec.config.trust_refusals = true;
         spec.config.acceptable_pause = 60.0;
         stage.start_as(spec)
     };

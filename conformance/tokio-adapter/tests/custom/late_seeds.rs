@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use gossip_net::gossip_core::{Command, Readiness};
-use gossip_net::{Handle, NotReady};
+use gossip_net::tokio::{TokioClock, spawn_with};
+use gossip_net::transport::MemoryNetwork;
+use gossip_net::{Builder, Config, Handle, NotReady};
 use tokio::time::sleep;
 
 use crate::paused::{SECOND, address, lone_nodes};
@@ -47,6 +49,7 @@ async fn a_silent_seed_fails_the_wait_but_not_the_readiness_probe() {
     let set = |seeds| Command::SetSeeds { seeds };
     for remedy in [set(vec![]), set(vec![address(0)]), Command::MarkSynced] {
         let [node] = lone_nodes().await;
+        node.wait_ready(10 * SECOND).await.unwrap();
         node.command(set(vec![address(SILENT)])).unwrap();
         let outcome = node.wait_ready(60 * SECOND).await;
         assert_eq!(outcome, Err(NotReady::Yet(Readiness::NoSeedAnswered)));
@@ -57,13 +60,21 @@ async fn a_silent_seed_fails_the_wait_but_not_the_readiness_probe() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_seed_starts_the_cluster_although_its_seeds_are_set_periodically() {
-    let [node] = lone_nodes().await;
-    for second in 0..6 {
-        set_seeds(&node, &[0, SILENT]);
-        let outcome = node.wait_ready(Duration::ZERO).await;
-        assert_eq!(outcome.is_ok(), second >= 3, "after {second} s");
-        sleep(SECOND).await;
+async fn only_bootstrap_starts_a_cluster_while_silent_seeds_are_set_periodically() {
+    for bootstrap in [true, false] {
+        let mut config = Config::new("a", address(0));
+        config.node.bootstrap = bootstrap;
+        let builder = Builder::new(config)
+            .transport(MemoryNetwork::new().bind(address(0)).unwrap())
+            .clock(TokioClock::current());
+        let (node, _) = spawn_with(builder).await.unwrap();
+        for second in 0..6 {
+            set_seeds(&node, &[0, SILENT]);
+            let outcome = node.wait_ready(Duration::ZERO).await;
+            let is_ready = bootstrap && second >= 3;
+            assert_eq!(outcome.is_ok(), is_ready, "{bootstrap}, after {second} s");
+            sleep(SECOND).await;
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod adapter;
 mod broken_reactors;
+mod dropped;
 mod late;
 mod late_seeds;
 mod lost_name;

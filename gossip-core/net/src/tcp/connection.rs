@@ -1,11 +1,12 @@
 //! One TCP connection, with or without TLS, as a nonblocking stream of plaintext.
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{Shutdown, SocketAddr};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use super::ready::Ticket;
+use crate::detached::Detached;
 use crate::reactor::Stream;
 use crate::tls::Session;
 
@@ -48,6 +49,14 @@ impl Connection {
             unread: Vec::new(),
             socket: Socket { stream, waker },
             session,
+        }
+    }
+
+    /// Goes on without the reactor. If descriptors are exhausted, the connection keeps its socket
+    /// and may stall, which the node treats as packet loss.
+    pub(super) fn detach(&mut self) {
+        if let Ok(stream) = Detached::<TcpStream>::duplicate(&self.socket.stream.socket()) {
+            self.socket.stream = Box::new(stream);
         }
     }
 

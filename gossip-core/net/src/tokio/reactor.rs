@@ -34,6 +34,10 @@ impl Reactor for Tokio {
             assume_writable: is_connected,
         }))
     }
+
+    fn drops_tasks(&self) -> bool {
+        true
+    }
 }
 
 #[derive(Debug)]

@@ -111,6 +111,13 @@ pub trait Transport: Send {
     #[doc(hidden)]
     fn set_node(&mut self, _advertised: SocketAddr, _interval: Duration) {}
 
+    /// Makes every call try its sockets without the runtime, and returns whether the transport can.
+    /// It serves the built-in transports and is not covered by the compatibility promise.
+    #[doc(hidden)]
+    fn detach_from_reactor(&mut self) -> bool {
+        false
+    }
+
     /// The source of `Handle::transport_stats`. It is requested once, at start.
     fn monitor(&self) -> Option<Arc<dyn Monitor>> {
         None

@@ -78,7 +78,12 @@ macro_rules! lifecycle_methods {
 
     /// # Stopping
     ///
-    /// Prefer [`leave_and_wait`](Self::leave_and_wait).
+    /// A node leaves when its last handle and its `Events` are dropped, or when its runtime ends.
+    /// It sends its pending writes, and waits for at most 2 s until a live peer has them. This may
+    /// block the thread that drops it.
+    ///
+    /// [`leave_and_wait`](Self::leave_and_wait) waits longer, finishes open requests, and returns
+    /// the outcome. [`shutdown`](Self::shutdown) is a crash.
     impl Handle {
         /// Stops the node cleanly: hands over its data, leaves the cluster, and waits until the
         /// socket and the store are closed. It takes at most

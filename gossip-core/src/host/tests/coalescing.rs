@@ -75,7 +75,7 @@ fn the_event_loop_sleeps_after_continuous_writes_and_a_single_write_wakes_it() {
 #[test]
 fn a_coalesced_write_wakes_local_consumers_at_once() {
     let (host, mut events, mut sleeper) = Sleeper::start();
-    let (mut watch, wakeups) = (host.watch_prefix("k"), Arc::default());
+    let (mut watch, wakeups) = (watch_unsynced(&host, "k"), Arc::default());
     put_at(&host, "k", "first");
     sleeper.advance(STEP);
     let waker = probe(&host, &wakeups);

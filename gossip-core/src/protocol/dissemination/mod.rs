@@ -148,6 +148,12 @@ impl Push {
         self.relay.forward(env, members, effects, votes);
     }
 
+    /// Pushes this node's log from its start, in every dissemination mode.
+    #[cfg(feature = "std")]
+    pub(crate) fn push_whole_log(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        self.push_after(env, members, effects, 0, env.config.push_trees);
+    }
+
     /// Pushes the local votes against configured bridges to other datacenters, if this node has just
     /// become a bridge. There may have been none to forward them (rule D4).
     pub(crate) fn on_members_changed(

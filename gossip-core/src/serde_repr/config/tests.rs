@@ -235,7 +235,14 @@ fn an_adapter_configuration_round_trips() {
         assert!(read(input).unwrap_err().to_string().contains(expected));
     }
 
+    let unnamed = read(json!({ "name": "a", "cluster": "" })).unwrap();
+    assert!(unnamed.allow_unnamed_cluster);
+    let written = serde_json::to_value(&config).unwrap();
+    assert!(!read(written).unwrap().allow_unnamed_cluster);
+
     config.node = customised();
+    config.allow_plaintext = true;
+    config.allow_unnamed_cluster = true;
     config.bind = "0.0.0.0:1".parse().unwrap();
     config.advertise = Some("10.0.0.1:2".parse().unwrap());
     config.advertise_host = Some("eth0".into());

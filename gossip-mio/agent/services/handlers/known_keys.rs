@@ -30,7 +30,7 @@ impl KnownKeys {
         Self {
             prefix: prefix.to_owned(),
             handle: handle.clone(),
-            watch: handle.map().watch_pages(prefix),
+            watch: handle.map().watch_pages(prefix).allow_unsynced(),
             values: values.collect(),
             has_events: false,
         }

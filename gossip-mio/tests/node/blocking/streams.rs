@@ -376,6 +376,7 @@ fn a_dual_stack_listener_serves_ipv4_peers() {
         let b = Member::start(config("b", Tcp, &[]));
         let mut config = config("a", transport, &[b.address()]);
         config.bind = "[::]:0".parse().unwrap();
+        config.allow_plaintext = true;
         config.advertise = Some("127.0.0.1:0".parse().unwrap());
         let a = Member::start(config);
         a.exchange_with(&b, "outbound");

@@ -1,0 +1,103 @@
+//! The short leave of a node whose process is about to end (rule N5d).
+//!
+//! It takes the steps of a graceful leave without the pauses between them. It waits neither for
+//! the application, nor for members that are not live.
+
+use super::machine::Node;
+use crate::api::hand_over::{HandOver, Unconfirmed};
+use crate::base::time::Instant;
+use crate::model::membership::Record;
+use crate::protocol::local::Standing;
+use crate::protocol::local::departure::{Holding, LeaveStage};
+
+/// How long a short leave waits for the hand-over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Patience {
+    /// As long as a graceful leave, which the application has begun.
+    Graceful,
+    /// Until this time, and only while a staying member lacks data.
+    Until(Instant),
+}
+
+impl Node {
+    /// Sends the pending writes and declares `Leaving`, without draining.
+    pub(crate) fn leave_at_once(&mut self, now: Instant) {
+        self.advance(now);
+        let standing = self.local.standing();
+        if matches!(standing, Standing::Joining | Standing::Up) {
+            self.flush();
+            self.leave();
+        }
+        if self.local.is_draining() {
+            self.end_draining();
+        }
+        // A peer applies the status only after the entries before it, and cannot request them from
+        // a node that has gone.
+        let has_pushed_log = standing != Standing::Joining && self.env.is_eager();
+        if !has_pushed_log && !self.local.has_left() {
+            (self.push).push_whole_log(&self.env, &self.members, &mut self.effects);
+            self.flush();
+        }
+        self.settle();
+        self.apply_effects();
+    }
+
+    /// Takes the next step of a leave now, if the hand-over allows it. Returns whether it did. The
+    /// caller sends the node's datagrams before it calls this again.
+    pub(crate) fn hurry_leave(&mut self, now: Instant, patience: Patience) -> bool {
+        let Some(departure) = self.local.departure().filter(|_| !self.local.has_left()) else {
+            return false;
+        };
+        self.advance(now);
+        match (departure.stage, patience) {
+            (LeaveStage::Draining, _) => {}
+            (LeaveStage::HandingOver, Patience::Until(deadline)) => {
+                if let Some(outcome) = self.short_hand_over(deadline, departure.has_unsent_answers)
+                {
+                    self.shared_map.end_hand_over();
+                    self.local.end_hand_over(&mut self.effects, outcome);
+                    self.on_leave_due();
+                }
+            }
+            (LeaveStage::HandingOver | LeaveStage::Ended(_), _) => self.on_leave_due(),
+        }
+        self.settle();
+        self.apply_effects();
+        self.hand_over().is_some()
+    }
+
+    /// The outcome of the hand-over, or `None` if it has to go on.
+    fn short_hand_over(&self, deadline: Instant, has_unsent_answers: bool) -> Option<HandOver> {
+        if self.staying_peers().next().is_none() || self.outdated_cluster().is_some() {
+            return Some(HandOver::NoPeer);
+        }
+        let unconfirmed = Unconfirmed {
+            map: self.is_owed(self.shared_map.unconfirmed(&self.env, &self.members)),
+            broadcasts: self.is_owed(self.local.broadcasts.unconfirmed())
+                || self.is_owed(self.channel.unconfirmed(&self.env)),
+            answers: has_unsent_answers,
+        };
+        let is_sending = self.channel.is_pushing() || self.direct.sender.has_pending();
+        let is_pending = unconfirmed.map || unconfirmed.broadcasts || is_sending;
+        if is_pending && self.env.now < deadline {
+            None
+        } else if unconfirmed == Unconfirmed::default() {
+            Some(HandOver::Complete)
+        } else {
+            Some(HandOver::Incomplete(unconfirmed))
+        }
+    }
+
+    /// Whether a staying member can take the data, and none was last seen with all of it.
+    fn is_owed(&self, holding: Option<Holding<'_>>) -> bool {
+        holding.is_some_and(|holding| {
+            let has_copy = (self.staying_peers()).any(|it| holding.copies.contains(&it.id()));
+            !has_copy && self.staying_peers().any(holding.accepts)
+        })
+    }
+
+    fn staying_peers(&self) -> impl Iterator<Item = &Record> {
+        let members = self.members.table.iter();
+        members.filter(|it| it.id() != self.env.own_id && it.is_staying())
+    }
+}
