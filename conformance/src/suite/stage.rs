@@ -92,6 +92,8 @@ impl<A: Adapter> Stage<A> {
     pub(super) fn slow_spec(&self, name: &str, seeds: &[&Peer<A>]) -> Spec {
         let mut spec = self.spec(name, seeds);
         spec.config.interval = SLOW;
+        // A bare node without seeds would otherwise wait for such intervals before it is up.
+        spec.config.bootstrap = seeds.is_empty();
         spec
     }
 
