@@ -152,6 +152,16 @@ pub struct StateWatch {
     has_begun: bool,
 }
 
+impl StateWatch {
+    /// Makes the watch begin without waiting for the cluster's map. Its first snapshots may then be
+    /// missing or partial, and the rest arrives later.
+    #[must_use]
+    pub const fn allow_unsynced(mut self) -> Self {
+        self.has_begun = true;
+        self
+    }
+}
+
 impl Stream for StateWatch {
     type Item = StateUpdate;
 

@@ -169,7 +169,12 @@ impl Control {
         let (signal, woken) = mpsc::sync_channel(1);
         Ok(StateLines {
             jobs: self.renderer.jobs(self).map_err(failed)?,
-            watch: Some(self.handle.member_state().watch_prefix(prefix)),
+            watch: Some(
+                self.handle
+                    .member_state()
+                    .watch_prefix(prefix)
+                    .allow_unsynced(),
+            ),
             waker: Arc::new(Signal(signal)).into(),
             replies: None,
             woken,
