@@ -234,7 +234,7 @@ fn valid_files_that_are_not_supported_are_refused_with_the_cause() {
 fn both_agents_name_a_wrong_ca() {
     let (ours, theirs) = (ca("ours"), ca("theirs"));
     let files = Files::new(&[&ours], &ours);
-    let (a, http) = readable("a", &["--config", &files.config()]);
+    let (a, http) = readable("a", &["--dev", "--config", &files.config()]);
     let strangers = Files::new(&[&ours, &theirs], &theirs);
     let b = strangers.start("100ms", "b", &["--seed", &a.address]);
     for (agent, text) in [

@@ -116,13 +116,8 @@ fn field<'a>(manifest: &'a str, name: &str) -> &'a str {
 #[ignore = "requires root, setpriv"]
 fn a_pod_uses_a_secret_and_a_volume_without_a_warning() {
     let manifest = include_str!("../../ops/kubernetes.yaml");
-    let page = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../docs/operations/containers.md"
-    );
-    let page = fs::read_to_string(page).unwrap();
     let [user, group] = ["runAsUser", "fsGroup"].map(|it| field(manifest, it).parse().unwrap());
-    let secret_mode = u32::from_str_radix(field(&page, "defaultMode"), 8).unwrap();
+    let secret_mode = u32::from_str_radix(field(manifest, "defaultMode"), 8).unwrap();
 
     // The mounts as the kubelet leaves them.
     let site = Site::new();
