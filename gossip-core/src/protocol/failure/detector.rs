@@ -48,7 +48,7 @@
 //!
 //! **Deadlines.** For a given model, threshold and `n`, the quantile is a constant. Phi therefore
 //! crosses the threshold at `pause + mean + quantile * s` and never has to be polled. A deadline is
-//! at most `pause + 2.5 intervals + 5 deviations`, with the deviations capped at twelve intervals.
+//! at most `pause + 2.5 intervals + 5 deviations`, with the deviations capped at 4.5 intervals.
 //! That is for phi 8, and grows with the threshold. The [observation](super::observation) extends
 //! it for packet loss and flap damping.
 //!
@@ -102,6 +102,9 @@ const MAX_SILENCE_INTERVALS: f64 = 2.5;
 /// The number of standard deviations in the upper bound on a member's tolerated silence: see
 /// [`MAX_SILENCE_INTERVALS`].
 const MAX_SILENCE_DEVIATIONS: f64 = 5.0;
+/// The most that those deviations add. Tolerated pauses are samples too, and would otherwise delay
+/// a verdict beyond the limit of flap damping (rule F43).
+const MAX_JITTER_INTERVALS: f64 = 4.5;
 /// The `phi_convict` for which the upper bound has that value. Another threshold scales its
 /// *margin*: all but the first interval.
 const MAX_SILENCE_PHI: f64 = 8.0;
@@ -256,7 +259,7 @@ impl Detector {
 
     /// The part of the upper bound on silence that allows for jitter, in seconds.
     fn for_jitter(&self, estimate: &ArrivalEstimate) -> f64 {
-        (MAX_SILENCE_DEVIATIONS * estimate.s).min(MAX_LOST_HEARTBEATS * self.interval)
+        (MAX_SILENCE_DEVIATIONS * estimate.s).min(MAX_JITTER_INTERVALS * self.interval)
     }
 
     fn estimate(&self, window: &Window) -> ArrivalEstimate {

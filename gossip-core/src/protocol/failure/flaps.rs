@@ -18,7 +18,7 @@ use crate::model::membership::ownership::{FlapFields, Group};
 const MAX_DAMPED_INTERVALS: f64 = 7.0;
 
 /// The longest timeout that damping gives: 10.5 s by default.
-pub(super) fn max_damped_timeout(env: &Env) -> Duration {
+fn max_damped_timeout(env: &Env) -> Duration {
     let intervals = env.config.acceptable_pause + MAX_DAMPED_INTERVALS;
     env.config.interval.mul_f64(intervals)
 }

@@ -704,10 +704,10 @@ impl Observation {
         self.silent_from + damped(silence, self.doublings(), self.damping.max_timeout)
     }
 
-    /// The time by which this many doublings would delay the vote.
-    pub(super) fn damping_delay(&self, doublings: u8, max_timeout: Duration) -> Duration {
+    /// The time by which this many doublings would delay the vote, without a limit.
+    pub(super) fn damping_delay(&self, doublings: u8) -> Duration {
         let timeout = self.thresholds.convict;
-        damped(timeout, doublings, max_timeout).saturating_sub(timeout)
+        damped(timeout, doublings, Duration::MAX).saturating_sub(timeout)
     }
 }
 

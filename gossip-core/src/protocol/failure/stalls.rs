@@ -116,7 +116,7 @@ impl Failure {
                 let delays = self
                     .observations
                     .iter()
-                    .map(|it| it.damping_delay(doublings, super::flaps::max_damped_timeout(env)));
+                    .map(|it| it.damping_delay(doublings));
                 delays.min().unwrap_or_default()
             });
         }

@@ -277,7 +277,7 @@ fn flapping_doubles_timeouts_temporarily() {
 
 #[test]
 fn failure_is_suspected_within_sixteen_intervals_on_any_link() {
-    for lost in [0, 3] {
+    for (lost, seconds) in [(0, 8..9), (3, 12..16)] {
         let mut observation = after(0);
         let mut now = 0.0;
         for n in 1..200 {
@@ -285,9 +285,6 @@ fn failure_is_suspected_within_sixteen_intervals_on_any_link() {
             beat(&mut observation, now, n * (lost + 1));
         }
         let silence = suspicion(&observation) - at(now);
-        assert!(
-            silence > 12 * SECOND && silence < 16 * SECOND,
-            "{silence:?}"
-        );
+        assert!(seconds.contains(&silence.as_secs()), "{silence:?}");
     }
 }
