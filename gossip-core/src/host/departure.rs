@@ -20,6 +20,9 @@ use super::pump::Pump;
 use super::state::{Host, State};
 use crate::node::Patience;
 
+/// How long a node that is dropped right after its start waits for a seed to take its writes.
+const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// The pause between two turns that found no work.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -225,6 +228,10 @@ impl State {
             return;
         }
         let now = self.now();
+        let timeout = match self.node.has_staying_peer() {
+            true => timeout,
+            false => timeout.min(FIRST_CONTACT_TIMEOUT),
+        };
         let deadline = match self.patience {
             Some(Patience::Until(earlier)) => earlier.min(now + timeout),
             Some(Patience::Graceful) | None => now + timeout,

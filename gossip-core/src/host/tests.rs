@@ -314,7 +314,6 @@ fn a_dropped_event_loop_ends_every_wait() {
 fn a_node_without_peers_leaves_without_waiting_when_its_last_owner_is_dropped() {
     let (owner, events, mut driver) = joining(None);
     let host = Host::clone(&owner);
-    owner.command(put()).unwrap();
     drop(owner);
     assert!(matches!(turn(&mut driver), Next::Wait(_)));
     drop(events);
@@ -324,6 +323,17 @@ fn a_node_without_peers_leaves_without_waiting_when_its_last_owner_is_dropped() 
     }
     assert_eq!(turn(&mut driver), Next::Exit);
     assert_eq!(host.read(Node::standing), crate::node::Standing::Left);
+}
+
+#[test]
+fn a_node_that_is_dropped_with_writes_waits_briefly_for_its_seeds() {
+    let (owner, events, mut driver) = joining(None);
+    owner.command(put()).unwrap();
+    drop((owner, events));
+    let mut turns = core::iter::repeat_with(|| turn(&mut driver));
+    let next = turns.find(|it| *it != Next::Wait(Some(Duration::ZERO)));
+    let limit = Duration::from_millis(500);
+    assert!(matches!(next, Some(Next::Wait(Some(wait))) if wait <= limit));
 }
 
 /// A watch that does not wait for the map, which a joining node lacks.

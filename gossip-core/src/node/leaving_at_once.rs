@@ -68,8 +68,12 @@ impl Node {
 
     /// The outcome of the hand-over, or `None` if it has to go on.
     fn short_hand_over(&self, deadline: Instant, has_unsent_answers: bool) -> Option<HandOver> {
-        if self.staying_peers().next().is_none() || self.outdated_cluster().is_some() {
+        if self.outdated_cluster().is_some() {
             return Some(HandOver::NoPeer);
+        }
+        if !self.has_staying_peer() {
+            let waits = self.env.now < deadline && self.has_writes_for_seeds();
+            return (!waits).then_some(HandOver::NoPeer);
         }
         let unconfirmed = Unconfirmed {
             map: self.is_owed(self.shared_map.unconfirmed(&self.env, &self.members)),
@@ -94,6 +98,17 @@ impl Node {
             let has_copy = (self.staying_peers()).any(|it| holding.copies.contains(&it.id()));
             !has_copy && self.staying_peers().any(holding.accepts)
         })
+    }
+
+    /// Whether the node has written to the map, and its seeds have not had time to answer.
+    fn has_writes_for_seeds(&self) -> bool {
+        let holding = self.shared_map.unconfirmed(&self.env, &self.members);
+        holding.is_some_and(|it| it.is_new)
+            && (self.local.departure()).is_some_and(|it| it.awaits_seeds(&self.env))
+    }
+
+    pub(crate) fn has_staying_peer(&self) -> bool {
+        self.staying_peers().next().is_some()
     }
 
     fn staying_peers(&self) -> impl Iterator<Item = &Record> {

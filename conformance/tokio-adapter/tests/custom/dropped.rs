@@ -154,3 +154,18 @@ fn a_drop_gives_up_on_a_silent_peer_and_still_announces_the_leave() {
     assert_eq!(runtime.block_on(member.timeout(TIMEOUT, left)), Some(true));
     assert!(member.map().get("job").is_some());
 }
+
+#[test]
+fn a_node_that_is_dropped_before_it_has_joined_loses_no_write() {
+    let mut config = Config::new("member", "127.0.0.1:0".parse().unwrap());
+    config.node.cluster = format!("hasty job of {}", std::process::id());
+    let (member, _events) = gossip_mio::spawn(config.clone()).unwrap();
+    config.node.seeds = vec![member.local_addr()];
+    for job in ["a", "b", "c", "d", "e"] {
+        config.name = job.into();
+        let (node, events) = gossip_mio::spawn(config.clone()).unwrap();
+        node.map().put(job, "done").unwrap();
+        drop((node, events));
+        assert!(member.map().get(job).is_some(), "{job}");
+    }
+}

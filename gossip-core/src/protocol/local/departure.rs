@@ -78,6 +78,12 @@ impl Departure {
         env.now - self.began < part(env.config.leave_timeout, 2)
     }
 
+    /// Whether the leave has interrupted a join that has not timed out.
+    #[cfg(feature = "std")]
+    pub(crate) fn awaits_seeds(&self, env: &Env) -> bool {
+        !self.knows_cluster && env.now < self.joins_until
+    }
+
     /// Decides whether draining goes on (rule N5c). It outlasts the work by one step, in which the
     /// application can handle the last message that it has taken.
     pub(crate) fn keeps_draining(&mut self, env: &Env, has_work: bool) -> bool {
