@@ -66,7 +66,7 @@ def main() -> None:
     given = parse_arguments()
     key = os.urandom(32) if given.encrypt else None
     columns: dict[str, tuple[str, Gossip | Serf]] = {
-        "default": ("Defaults", Gossip(given.program, key=key)),
+        "default": ("Agent", Gossip(given.program, key=key)),
         "embedded": ("Embedded", Gossip(given.program, key=key, trusts_refusals=True)),
         "serf": ("Serf", Serf(key)),
     }
