@@ -8,7 +8,7 @@ use super::*;
 use crate::sim::network::{Effect, Scope};
 use crate::testkit::{SECOND, hosts};
 
-fn tolerant() -> Options {
+fn defaults() -> Options {
     Simulation::of(2).each(|_, config| *config = Config::lan())
 }
 
@@ -33,7 +33,7 @@ fn detection(cluster: &mut Simulation, fault: impl FnOnce(&mut Simulation)) -> D
 
 #[test]
 fn a_killed_node_is_known_within_two_seconds_and_restarts() {
-    let mut cluster = formed(tolerant());
+    let mut cluster = formed(defaults());
     for key in ["first", "second"] {
         let time = detection(&mut cluster, |it| it.kill(1));
         assert!(time <= 2 * SECOND, "{time:?}");
@@ -65,10 +65,10 @@ fn the_pause_tolerance_applies_unless_a_trusted_refusal_arrives() {
         },
     ];
     for (number, fault) in faults.into_iter().enumerate() {
-        let time = detection(&mut formed(tolerant()), fault);
+        let time = detection(&mut formed(defaults()), fault);
         assert!(time > 4 * SECOND, "fault {number}: {time:?}");
     }
-    let mut cluster = formed(tolerant().each(|_, config| config.trust_refusals = false));
+    let mut cluster = formed(defaults().each(|_, config| config.trust_refusals = false));
     assert!(detection(&mut cluster, |it| it.kill(1)) > 4 * SECOND);
 }
 
@@ -82,9 +82,9 @@ fn a_schedule_kills_only_if_the_options_ask_for_it() {
         let cluster = fuzz(&input, options, |_| async {}, |_, _| async {});
         (verdicts(&cluster), cluster.trace_hash())
     };
-    let silent = run(tolerant(), CRASH);
+    let silent = run(defaults(), CRASH);
     assert_eq!(silent.0, 0);
-    assert_eq!(run(tolerant(), KILL), silent);
-    assert_eq!(run(tolerant().kills(), CRASH), silent);
-    assert_eq!(run(tolerant().kills(), KILL).0, 1);
+    assert_eq!(run(defaults(), KILL), silent);
+    assert_eq!(run(defaults().kills(), CRASH), silent);
+    assert_eq!(run(defaults().kills(), KILL).0, 1);
 }

@@ -119,8 +119,6 @@ impl Options {
     }
 
     /// Sets the seed nodes of every node, by their numbers. An empty list selects the default ones.
-    ///
-    /// Assigning a preset in [`each`](Self::each) erases the seeds, so call this afterwards.
     pub fn seeds(self, seeds: impl IntoIterator<Item = usize>) -> Self {
         let hosts = seeds.into_iter().map(HostId::at);
         let addresses: Vec<_> = hosts.map(|host| host.address(0)).collect();

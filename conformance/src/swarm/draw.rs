@@ -18,7 +18,7 @@
 //! - **Builds.** A third of the trials omit optional features on 30 % or 90 % of the nodes; two
 //!   nodes keep all. Such a node advertises the reduced capabilities and, without the map, ignores
 //!   map traffic. The code of its other features still runs.
-//! - **Refusals.** Two trials in five trust refusals. Half of their hosts refuse datagrams while
+//! - **Refusals.** Most trials trust refusals. Half of their hosts refuse datagrams while
 //!   their process is dead, and a quarter send a false refusal for every datagram.
 //! - **Map steps.** A small work budget, so that small maps apply deltas in several steps.
 //!   Deadlines grow by the time that those steps take.

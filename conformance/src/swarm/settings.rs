@@ -64,7 +64,7 @@ pub(super) fn vary(seed: u64, config: &mut Config, hosts: usize) {
     config.phi_suspect = config.phi_suspect.min(config.phi_convict);
     v.vary(&mut config.window, &[4, 32, 64]);
     v.vary(&mut config.min_deviation, &[0.01, 0.05, 0.3, 1.0]);
-    v.vary(&mut config.acceptable_pause, &[0.0, 1.0, 5.0, 60.0]);
+    v.vary(&mut config.acceptable_pause, &[0.0, 1.4, 5.0, 60.0]);
 
     v.vary(
         &mut config.max_clock_skew,
@@ -124,7 +124,7 @@ pub(super) fn vary(seed: u64, config: &mut Config, hosts: usize) {
     ];
     config.compression = *choose(&mut v.rng, &settings);
     v.vary(&mut config.large_datagrams, &[false]);
-    config.trust_refusals = chance(&mut v.rng, 0.4);
+    config.trust_refusals = chance(&mut v.rng, 0.7);
 }
 
 pub(super) fn name_of(host: usize) -> gossip_core::Name {
@@ -143,10 +143,13 @@ pub(super) fn vary_keys(seed: u64, config: &mut Config) {
     v.vary(&mut config.encryption, &levels);
 }
 
-/// How much longer than with the defaults a silence may last before it counts (rule F12).
+/// The tolerated silence, in intervals, that the deadlines of the swarm include.
+const INCLUDED_SILENCE_INTERVALS: f64 = 1.9;
+
+/// How much longer than the deadlines assume a silence may last before it counts (rule F12).
 pub(super) fn extra_silence(config: &Config) -> Duration {
-    let silence = |config: &Config| config.acceptable_pause + 5.0 * config.min_deviation;
-    let extra = silence(config) - silence(&Config::lan());
+    let silence = config.acceptable_pause + 5.0 * config.min_deviation;
+    let extra = silence - INCLUDED_SILENCE_INTERVALS;
     config.interval.mul_f64(extra.max(0.0))
 }
 

@@ -23,7 +23,7 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A builder for a simulated cluster. [`Cluster::of`] starts with these defaults:
 ///
-/// - `Config::lan()`, and the first three nodes as seeds;
+/// - `Config::lan()`, and the first three nodes as seeds. A single node is its own seed;
 /// - datagram links with delays of 1 to 10 ms, unlimited bandwidth, no loss, seed 1;
 /// - one IPv4 address per host, and no NAT;
 /// - one datacenter, and no disks;
@@ -69,21 +69,19 @@ impl Options {
             warm_up: 20 * SECOND,
             disks: None,
         }
-        .seeds([0, 1, 2])
+        .seeds(if nodes == 1 { 0..1 } else { 0..3 })
     }
 
     /// Changes the configuration of all nodes, including those added later.
     ///
-    /// Assigning a preset such as [`Config::wan`] erases the seeds, so call
-    /// [`seeds`](Self::seeds) afterwards.
+    /// Apply a preset with [`Config::set_preset`], which keeps the seeds.
     pub fn config(mut self, change: impl Fn(&mut Config)) -> Self {
         change(&mut self.common);
         self.configs.iter_mut().for_each(change);
         self
     }
 
-    /// Changes the configuration of each node, given its number. As with [`config`](Self::config),
-    /// assigning a preset erases the seeds.
+    /// Changes the configuration of each node, given its number.
     pub fn each(mut self, change: impl Fn(usize, &mut Config)) -> Self {
         for (number, config) in self.configs.iter_mut().enumerate() {
             change(number, config);

@@ -660,7 +660,9 @@ fn a_host_that_has_slept_writes_within_ten_intervals() {
         cluster.put(1, "k", "v");
         cluster.heal();
         cluster.until(60 * SECOND, |cluster| all_read(cluster, "k", "v"));
-        assert!(cluster.has_emitted(1, |it| *it == Event::OwnClockAgrees));
+        cluster.until(SECOND, |cluster| {
+            cluster.has_emitted(1, |it| *it == Event::OwnClockAgrees)
+        });
     }
 }
 

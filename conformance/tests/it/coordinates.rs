@@ -14,6 +14,7 @@ fn measure(nodes: u32, named_bridges: u32, seconds: u32) -> Report {
         nodes,
         named_bridges,
         datacenters: 3,
+        seed: 1 + u64::from(named_bridges),
         delay: Delay::uniform(MILLI / 20, MILLI / 4),
         ..Setup::default()
     };

@@ -85,7 +85,7 @@ fn delay_far_member(cluster: &mut Cluster) {
 /// Returns the longest time that another writer's value then takes.
 fn delay_beside_silent_writer(interrupt: impl Fn(&mut Cluster)) -> Duration {
     let delays = (0..8).map(|seed| {
-        let options = Cluster::of(4).seed(seed);
+        let options = Cluster::of(4).seed(seed).config(super::short_pause);
         let mut cluster = options.delay(Delay::constant(MILLI / 4)).form();
         delay_far_member(&mut cluster);
         cluster.pass(3 * SECOND);

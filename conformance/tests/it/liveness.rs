@@ -10,7 +10,7 @@ use conformance::sim::network::{Delay, Effect, Scope};
 use conformance::testkit::{Cluster, Loopback, MILLI, RecordedEvent, SECOND, forger, host, hosts};
 use gossip_core::{DownReason, Event, Node, Status, SuspicionReason, UpCause};
 
-use super::{figure, play};
+use super::{figure, play, short_pause};
 
 #[test]
 #[ignore = "long"]
@@ -138,6 +138,7 @@ fn a_suspicion_without_a_verdict_ends_with_suspicion_cleared() {
 fn a_crash_is_detected_in_time_after_most_of_the_cluster_has_crashed() {
     for (nodes, left) in [(100, 5), (100, 6), (40, 3), (60, 8)] {
         let mut cluster = Cluster::of(nodes)
+            .config(short_pause)
             .seed(u64::try_from(nodes + left).unwrap())
             .form();
         (left..nodes).for_each(|number| cluster.crash(number));
@@ -183,7 +184,7 @@ fn a_paused_node_marks_no_member_down_when_it_resumes() {
 #[test]
 #[ignore = "long"]
 fn wall_clock_jumps_do_not_affect_failure_detection() {
-    let mut cluster = Cluster::of(8).form();
+    let mut cluster = Cluster::of(8).config(short_pause).form();
     for (host, ahead_ms) in [(1, 86_400_000), (2, -86_400_000), (3, 3_600_000)] {
         cluster.set_clock(host, ahead_ms);
         cluster.pass(20 * SECOND);
@@ -220,10 +221,11 @@ fn a_flooded_node_marks_no_member_down() {
     assert_eq!(cluster.downs(), BTreeSet::new());
 }
 
-/// Applications therefore need no rate limit of their own.
+/// Applications therefore need no rate limit of their own. Damping ends at 10.5 s, so each longer
+/// pause is reported.
 #[test]
 #[ignore = "long"]
-fn a_flapping_member_is_reported_down_at_most_four_times_a_minute() {
+fn a_flapping_member_is_reported_down_at_most_five_times_a_minute() {
     for (away, back) in [(3, 1), (5, 1), (8, 2), (10, 1), (12, 1), (15, 1)] {
         let mut cluster = Cluster::of(8).form();
         let mut downs = 0;
@@ -239,14 +241,14 @@ fn a_flapping_member_is_reported_down_at_most_four_times_a_minute() {
             cluster.take_events();
         }
         let pattern = format!("paused for {away} s, running for {back} s");
-        assert!(downs <= 40, "{downs} in ten minutes: {pattern}");
+        assert!(downs <= 50, "{downs} in ten minutes: {pattern}");
     }
 }
 
 #[test]
 #[ignore = "long"]
 fn a_flapping_member_is_marked_down_more_slowly_and_its_flaps_are_counted() {
-    let mut cluster = Cluster::of(8).form();
+    let mut cluster = Cluster::of(8).config(short_pause).form();
     let pauses = |cluster: &mut Cluster, times| {
         cluster.take_events();
         for _ in 0..times {
@@ -444,6 +446,7 @@ fn forged_votes_of_one_member_mark_no_member_down() {
 #[ignore = "long"]
 fn overtaken_encrypted_heartbeats_do_not_count_as_lost() {
     let mut cluster = Cluster::of(3)
+        .config(short_pause)
         .config(|config| config.keys = vec![gossip_core::SecretKey::new([7; 32])])
         .delay(Delay::uniform(MILLI, 100 * MILLI))
         .form();

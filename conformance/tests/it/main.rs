@@ -110,6 +110,11 @@ mod volume;
 use conformance::scenario::{Clock, Figure, Gauges, Outcome, Scenario, Setup};
 use conformance::testkit::{Cluster, SECOND};
 
+/// Tolerates pauses of only about 2 s, for tests that time a verdict or need an early one.
+const fn short_pause(config: &mut gossip_core::Config) {
+    config.acceptable_pause = 1.4;
+}
+
 /// Adds temporary members with unique names one at a time, and stops each with `go`.
 fn receive(cluster: &mut Cluster, guests: u32, go: impl Fn(&mut Cluster, usize)) {
     for guest in 0..guests {

@@ -379,7 +379,10 @@ fn state_from_before_the_join_is_published() {
 #[test]
 fn a_node_accepts_every_kind_of_write_as_soon_as_it_is_ready_after_a_full_restart() {
     for returning in 1..=3 {
-        let mut cluster = form(Cluster::of(3).seeds(0..3).disks(Durability::Synced));
+        let options = Cluster::of(3).each(|number, config| {
+            config.bootstrap = number == 0 && returning == 1;
+        });
+        let mut cluster = form(options.disks(Durability::Synced));
         (0..3).for_each(|number| cluster.crash(number));
         (0..returning).for_each(|number| cluster.start(number));
         let (mut waiting, deadline) = (Vec::from_iter(0..returning), cluster.now() + 10 * SECOND);

@@ -68,7 +68,7 @@ fn the_overload_from_starvation_ends() {
 #[test]
 #[ignore = "long"]
 fn a_crash_during_overload_is_detected() {
-    let mut cluster = Cluster::of(NODES).form();
+    let mut cluster = Cluster::of(NODES).config(super::short_pause).form();
     limit(&mut cluster, CAPACITY);
     cluster.cut_off(0..NODES / 2);
     cluster.pass(20 * SECOND);

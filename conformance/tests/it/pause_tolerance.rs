@@ -63,17 +63,46 @@ fn measure(title: &str, config: &Config) -> Duration {
 #[ignore = "long"]
 fn pauses_are_tolerated_by_acceptable_pause_rather_than_by_phi_convict() {
     let default = measure("`lan` (default)", &Config::lan());
-    let mut production = Config::lan();
-    production.acceptable_pause = 3.5;
-    assert!(measure("`lan`, `acceptable_pause = 3.5`", &production) >= 4 * SECOND);
-    assert!(measure("`tolerant`", &Config::lan()) >= default + 2 * SECOND);
+    let mut config = Config::lan();
+    config.acceptable_pause = 1.4;
+    assert!(measure("`lan`, `acceptable_pause = 1.4`", &config) + 2 * SECOND <= default);
     let mut config = Config::lan();
     config.phi_convict = 12.0;
     assert!(measure("`lan`, `phi_convict = 12`", &config) < default + SECOND);
-    measure("`wan`", &Config::wan());
-    measure("`low_traffic`", &Config::low_traffic());
-    let mut config = Config::low_traffic();
-    config.acceptable_pause = 1.75;
-    assert!(measure("`low_traffic`, `acceptable_pause = 1.75`", &config) >= 4 * SECOND);
+    let wan = measure("`wan`", &Config::wan());
+    let low_traffic = measure("`low_traffic`", &Config::low_traffic());
+    assert!(default.min(wan).min(low_traffic) >= 4 * SECOND);
     measure("`local`", &Config::local());
+}
+
+/// A pause widens the threshold, which flap damping must not double without a limit.
+#[test]
+#[ignore = "long"]
+fn a_crash_after_any_history_of_pauses_is_known_within_twelve_seconds() {
+    let histories: [&[u32]; 8] = [
+        &[9],
+        &[9; 3],
+        &[30; 3],
+        &[6; 6],
+        &[12; 6],
+        &[4; 12],
+        &[4, 4, 9, 9, 9],
+        &[4, 5, 6, 7, 8, 9, 10, 11, 12],
+    ];
+    for pauses in histories {
+        for seed in 0..3 {
+            let mut cluster = Cluster::of(MEMBERS).seed(seed).warm_up(20 * SECOND).form();
+            for &seconds in pauses {
+                cluster.pause(VICTIM);
+                cluster.pass(seconds * SECOND);
+                cluster.resume(VICTIM);
+                cluster.pass(8 * SECOND);
+            }
+            cluster.crash(VICTIM);
+            let took = cluster.until(60 * SECOND, |it| {
+                (0..VICTIM).all(|by| it.status(by, VICTIM) == Some(Status::Down))
+            });
+            assert!(took <= 12 * SECOND, "{pauses:?}: {took:?}");
+        }
+    }
 }

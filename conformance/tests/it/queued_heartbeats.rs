@@ -88,6 +88,7 @@ fn a_member_that_sends_data_but_cannot_receive_is_down_in_the_usual_time() {
         for ((nodes, neighbours), seed) in clusters.into_iter().cycle().zip(0..12) {
             usually(|| {
                 let options = Cluster::of(nodes).seed(seed).each(|number, config| {
+                    super::short_pause(config);
                     if number == 0 {
                         config.neighbours = neighbours;
                     }

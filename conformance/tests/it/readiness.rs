@@ -50,7 +50,8 @@ fn a_node_that_cannot_join_is_not_ready() {
         assert_eq!(cluster.node(2).readiness(), Readiness::NoSeedAnswered);
         assert!(is_ready(0)(&cluster) && is_ready(1)(&cluster));
         assert!(cluster.has_emitted(2, |event| matches!(event, Event::Joined { .. })));
-        assert!(cluster.has_emitted(2, |event| matches!(event, Event::MapSynced)));
+        assert!(!cluster.has_emitted(2, |event| matches!(event, Event::MapSynced)));
+        assert!(!cluster.node(2).is_map_synced() && !cluster.node(2).has_cluster_map());
     }
 }
 
@@ -67,6 +68,7 @@ fn a_node_that_joins_late_is_ready_only_with_the_whole_map() {
         assert_eq!(cluster.node(3).readiness(), Readiness::NoSeedAnswered);
         cluster.heal();
         assert_eq!(keys_when_ready(&mut cluster, 3), keys, "seed {seed}");
+        assert_eq!(keys_when_ready(&mut cluster, 4), keys, "seed {seed}");
         let synced = cluster.count_events(|event| matches!(event, Event::MapSynced));
         assert_eq!(synced, 2, "once per newcomer");
     }
@@ -130,6 +132,85 @@ fn a_restarted_first_seed_is_ready_only_with_the_whole_map() {
     write_keys(&mut cluster, 1000);
     cluster.restart(0);
     assert_eq!(keys_when_ready(&mut cluster, 0), 1000);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_restarted_node_without_seeds_waits_for_its_cluster_to_call() {
+    for nodes in [2, 3, 30] {
+        for (has_left, seconds_away) in [(true, 0), (true, 2), (true, 70), (false, 0), (false, 600)]
+        {
+            let options = Cluster::of(nodes).seeds([0]).seed(seconds_away.into());
+            let options = options.each(|number, config| {
+                config.remove_after = 5 * MINUTE;
+                if number == 0 {
+                    config.seeds.clear();
+                }
+            });
+            let mut cluster = options.form();
+            cluster.put(1, "key", "value");
+            cluster.pass(5 * SECOND);
+            if has_left {
+                cluster.leave(0);
+                cluster.pass(2 * SECOND);
+            }
+            cluster.crash(0);
+            cluster.pass(seconds_away * SECOND);
+            cluster.start(0);
+            let keys = keys_when_ready(&mut cluster, 0);
+            assert_eq!(keys, 1, "{nodes} nodes, away for {seconds_away} s");
+        }
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_first_seed_without_seeds_is_called_in_time_after_every_restart() {
+    let options = Cluster::of(12).seeds([0]).each(|number, config| {
+        if number == 0 {
+            config.seeds.clear();
+        }
+    });
+    let mut cluster = options.form();
+    cluster.put(1, "key", "value");
+    for restart in 0..150 {
+        cluster.pass(5 * SECOND);
+        cluster.leave(0);
+        cluster.pass(5 * SECOND);
+        cluster.crash(0);
+        cluster.start(0);
+        assert_eq!(keys_when_ready(&mut cluster, 0), 1, "restart {restart}");
+    }
+}
+
+#[test]
+fn a_first_seed_whose_network_is_late_is_not_ready_alone() {
+    let mut cluster = Cluster::of(3).seeds([0, 1, 2]).form();
+    write_keys(&mut cluster, 20);
+    cluster.isolate([0]);
+    cluster.restart(0);
+    cluster.pass(MINUTE);
+    assert_eq!(cluster.node(0).readiness(), Readiness::NoSeedAnswered);
+    cluster.heal();
+    assert_eq!(keys_when_ready(&mut cluster, 0), 20);
+}
+
+#[test]
+fn a_restored_node_has_its_cluster_s_map_only_if_that_was_synced() {
+    let options = Cluster::of(3).spare(1).disks(Durability::Synced);
+    let mut cluster = options.form();
+    write_keys(&mut cluster, 20);
+    cluster.isolate([2]);
+    cluster.isolate([3]);
+    cluster.start(3);
+    cluster.put(3, "own", "value");
+    cluster.pass(10 * SECOND);
+    for (number, was_synced) in [(2, true), (3, false)].repeat(2) {
+        cluster.restart(number);
+        cluster.pass(10 * SECOND);
+        assert!(!is_ready(number)(&cluster));
+        assert_eq!(cluster.node(number).has_cluster_map(), was_synced);
+    }
 }
 
 #[test]

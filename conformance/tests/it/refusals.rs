@@ -10,7 +10,7 @@ use gossip_core::{Config, Event, Node, SecretKey, SuspicionReason};
 
 use super::tolerance::detection;
 
-fn tolerant(nodes: usize) -> Options {
+fn embedded(nodes: usize) -> Options {
     Cluster::of(nodes)
         .config(|it| *it = Config::lan())
         .seeds([0, 1])
@@ -58,7 +58,7 @@ fn a_killed_process_is_known_within_two_seconds_whatever_the_tolerance() {
     for (nodes, victims) in cases {
         // The pauses widen the samples, or cause flap damping.
         for (seed, pauses) in (1..).zip([0, 0, 8, 30]) {
-            let options = tolerant(nodes).seed(seed).config(|it| {
+            let options = embedded(nodes).seed(seed).config(|it| {
                 it.acceptable_pause = 10.0;
                 it.keys
                     .extend((seed % 2 == 0).then(|| SecretKey::new([7; 32])));
@@ -76,9 +76,9 @@ fn a_killed_process_is_known_within_two_seconds_whatever_the_tolerance() {
 
 #[test]
 fn the_timeout_applies_without_the_setting_or_without_a_refusal() {
-    let mut cluster = tolerant(2).config(|it| it.trust_refusals = false).form();
+    let mut cluster = embedded(2).config(|it| it.trust_refusals = false).form();
     assert!(kill(&mut cluster, &[1]) > 4 * SECOND);
-    assert!(detection(&mut tolerant(2).form(), &[1]) > 4 * SECOND);
+    assert!(detection(&mut embedded(2).form(), &[1]) > 4 * SECOND);
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn the_timeout_applies_without_the_setting_or_without_a_refusal() {
 fn false_refusals_mark_no_member_down_that_answers() {
     let mut suspicions = 0;
     for nodes in [2, 3, 10] {
-        let mut cluster = tolerant(nodes)
+        let mut cluster = embedded(nodes)
             .delay(Delay::uniform(MILLI, 50 * MILLI))
             .form();
         cluster.disturb(Scope::Everywhere, Effect::Loss(0.1));
@@ -102,7 +102,7 @@ fn false_refusals_mark_no_member_down_that_answers() {
 #[ignore = "long"]
 fn a_sign_of_life_or_a_restart_ends_a_refusal() {
     for (restarts, moves) in [(false, false), (true, false), (true, true)] {
-        let mut cluster = tolerant(2).form();
+        let mut cluster = embedded(2).form();
         let old = cluster.world.host(host(1)).address();
         let refuse = |it: &mut Cluster| {
             it.world
@@ -130,7 +130,7 @@ fn rejections_do_not_delay_the_detection_of_a_later_crash() {
     for nodes in [2, 5, 20] {
         // One member alone, and two together.
         for victims in [&[1][..], &[1, 2]].into_iter().take(nodes - 1) {
-            let mut cluster = tolerant(nodes).form();
+            let mut cluster = embedded(nodes).form();
             let all = Vec::from_iter(0..nodes);
             for _ in 0..3 {
                 reject(&mut cluster, victims, &all, 3 * SECOND);
@@ -161,11 +161,14 @@ fn singleton_overlap(cluster: &Cluster) -> Duration {
 #[test]
 #[ignore = "long"]
 fn a_cut_off_singleton_is_isolated_within_the_documented_margins() {
-    let (lan, tolerant) = (Config::lan(), Config::lan());
+    let embedded = Config::lan();
+    let mut agent = Config::lan();
+    agent.trust_refusals = false;
     for (own, others, margin) in [
-        (&lan, &lan, 2),
-        (&tolerant, &lan, 4),
-        (&tolerant, &tolerant, 5),
+        (&agent, &agent, 2),
+        (&embedded, &agent, 2),
+        (&agent, &embedded, 5),
+        (&embedded, &embedded, 5),
     ] {
         let overlaps = (0..10).map(|seed| {
             let options = Cluster::of(5).each(|number, it| {
@@ -185,9 +188,9 @@ fn a_cut_off_singleton_is_isolated_within_the_documented_margins() {
 
 #[test]
 #[ignore = "long"]
-fn the_tolerant_preset_survives_a_pause_and_a_cut_between_racks() {
+fn the_defaults_survive_a_pause_and_a_cut_between_racks() {
     for (nodes, seed) in [2, 3, 10].into_iter().cycle().zip(0..15) {
-        let mut cluster = tolerant(nodes).seed(seed).warm_up(70 * SECOND).form();
+        let mut cluster = embedded(nodes).seed(seed).warm_up(70 * SECOND).form();
         cluster.cut_off(0..nodes / 2);
         cluster.pass(4 * SECOND);
         cluster.heal();
@@ -199,11 +202,11 @@ fn the_tolerant_preset_survives_a_pause_and_a_cut_between_racks() {
 
 #[test]
 #[ignore = "long"]
-fn the_tolerant_preset_can_be_rolled_out_node_by_node() {
+fn the_defaults_can_be_rolled_out_node_by_node() {
     for changed in 1..5 {
-        let options = tolerant(5).each(|number, it| {
+        let options = embedded(5).each(|number, it| {
             if number >= changed {
-                it.acceptable_pause = Config::lan().acceptable_pause;
+                it.acceptable_pause = 1.4;
                 it.trust_refusals = false;
             }
         });

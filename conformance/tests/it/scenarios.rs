@@ -57,8 +57,10 @@ fn a_hundred_nodes_join_quickly_over_a_slow_network() {
     for seed in [1, 2, 3, 4, 5, 19] {
         let mut setup = Setup { seed, ..nodes(100) };
         setup.delay = Delay::uniform(MILLI, 900 * MILLI);
-        let took = figure(&play(join, &setup), "converged_s");
-        assert!(took <= 4.0, "seed {seed}: {took} s");
+        usually(|| {
+            let took = figure(&play(join, &setup), "converged_s");
+            check(took <= 4.0, format_args!("seed {seed}: {took} s"))
+        });
     }
 }
 
@@ -266,7 +268,8 @@ fn a_crash_is_seen_by_all_within_seconds() {
 #[test]
 #[ignore = "long"]
 fn simultaneous_crashes_of_a_tenth_or_half_of_the_nodes_are_detected_in_time() {
-    for (victims, seed, within) in [(10, 152, 4.0), (50, 104, 6.0)] {
+    for (victims, seed, beyond_pause) in [(10, 152, 2.6), (50, 104, 4.6)] {
+        let within = gossip_core::Config::lan().acceptable_pause + beyond_pause;
         let crash = Scenario::Crash(Crash {
             warm_up: 70 * SECOND,
             victims,

@@ -9,6 +9,7 @@ use conformance::testkit::{Cluster, MILLI, SECOND, hosts};
 use gossip_core::split::{Advice, Split, Strategy};
 use gossip_core::{Config, Event, Instant, SecretKey, Status};
 
+use super::short_pause;
 use super::tolerance::detection;
 use super::topologies::Routes;
 
@@ -32,6 +33,12 @@ fn clusters(config: &Config) -> impl Iterator<Item = (String, Cluster)> {
         let cluster = routes.with_gateways(options, gateways).form();
         (format!("{sites:?}, {routes:?}, seed {seed}"), cluster)
     })
+}
+
+fn with_short_pause() -> Config {
+    let mut config = Config::lan();
+    short_pause(&mut config);
+    config
 }
 
 fn stall(cluster: &mut Cluster, time: Duration) {
@@ -112,7 +119,7 @@ fn a_briefly_unplugged_node_marks_no_member_down() {
 #[test]
 #[ignore = "long"]
 fn isolation_and_split_advice_do_not_wait_for_the_down_events() {
-    for (name, mut cluster) in clusters(&Config::lan()) {
+    for (name, mut cluster) in clusters(&with_short_pause()) {
         let node = cluster.numbers().last().unwrap();
         let mut split = Split::new(Strategy::KeepMajority, 2 * SECOND);
         cluster.isolate([node]);
@@ -142,7 +149,11 @@ fn isolation_and_split_advice_do_not_wait_for_the_down_events() {
 #[ignore = "long"]
 fn a_flapping_neighbour_does_not_delay_isolation() {
     for seed in 0..10 {
-        let mut cluster = Cluster::of(5).seed(seed).warm_up(70 * SECOND).form();
+        let mut cluster = Cluster::of(5)
+            .config(short_pause)
+            .seed(seed)
+            .warm_up(70 * SECOND)
+            .form();
         for _ in 0..4 {
             cluster.pause(1);
             cluster.pass(8 * SECOND);
@@ -158,7 +169,10 @@ fn a_flapping_neighbour_does_not_delay_isolation() {
 #[ignore = "long"]
 fn repeated_outages_stop_causing_verdicts() {
     for nodes in [3, 6, 12] {
-        let mut cluster = Cluster::of(nodes).warm_up(70 * SECOND).form();
+        let mut cluster = Cluster::of(nodes)
+            .config(short_pause)
+            .warm_up(70 * SECOND)
+            .form();
         let downs = [(); 6].map(|()| {
             stall(&mut cluster, 10 * SECOND);
             cluster.pass(10 * SECOND);
@@ -173,7 +187,7 @@ fn repeated_outages_stop_causing_verdicts() {
 #[test]
 #[ignore = "long"]
 fn two_distant_nodes_behind_one_cut_are_advised_in_time() {
-    let mut cluster = Cluster::of(40).form();
+    let mut cluster = Cluster::of(40).config(short_pause).form();
     let pair = [0, 25].map(|at| cluster.ring()[at]);
     let mut split = Split::new(Strategy::KeepMajority, 10 * SECOND);
     cluster.cut_off(pair);
@@ -206,7 +220,7 @@ fn repeated_stalls_do_not_hide_a_crash() {
 #[test]
 #[ignore = "long"]
 fn a_crash_after_a_stall_is_detected_in_the_usual_time() {
-    for (name, mut cluster) in clusters(&Config::lan()) {
+    for (name, mut cluster) in clusters(&with_short_pause()) {
         stall(&mut cluster, 4 * SECOND);
         cluster.pass(1500 * MILLI);
         assert!(detection(&mut cluster, &[2]) < 4 * SECOND, "{name}");
@@ -216,7 +230,10 @@ fn a_crash_after_a_stall_is_detected_in_the_usual_time() {
 #[test]
 #[ignore = "long"]
 fn the_crash_of_all_neighbours_is_no_stall() {
-    let mut cluster = Cluster::of(30).warm_up(70 * SECOND).form();
+    let mut cluster = Cluster::of(30)
+        .config(short_pause)
+        .warm_up(70 * SECOND)
+        .form();
     let observers = cluster.node(0).observers(cluster.id(0));
     let victims: Vec<_> = observers.iter().map(|id| cluster.number(*id)).collect();
     assert!(detection(&mut cluster, &victims) < 5 * SECOND);
@@ -225,7 +242,7 @@ fn the_crash_of_all_neighbours_is_no_stall() {
 
 #[test]
 fn the_survivor_of_a_pair_does_not_wait() {
-    let mut cluster = Cluster::of(2).form();
+    let mut cluster = Cluster::of(2).config(short_pause).form();
     assert!(detection(&mut cluster, &[1]) < 4 * SECOND);
 }
 

@@ -156,6 +156,7 @@ fn crashes_are_detected_while_observers_are_impaired() {
 fn a_crash_that_no_impaired_observer_votes_on_is_caught() {
     let mut trial = bounded_trials().find(Trial::has_impairments).unwrap();
     trial.config.acceptable_pause = 60.0;
+    trial.config.trust_refusals = false;
     assert!(describe_failure(&trial).contains("has not reported"));
 }
 

@@ -8,6 +8,8 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
+use super::short_pause;
+
 /// Draws a cluster, takes some members away, and silences the others in turn.
 fn check_promise(seed: u64) -> Result<(), String> {
     let rng = &mut ChaCha8Rng::seed_from_u64(seed);
@@ -19,7 +21,7 @@ fn check_promise(seed: u64) -> Result<(), String> {
         Config::local,
     ];
     let mut config = presets.choose(rng).unwrap()();
-    config.acceptable_pause = *[config.acceptable_pause, 3.5, 10.0, 20.0]
+    config.acceptable_pause = *[config.acceptable_pause, 1.4, 10.0, 20.0]
         .choose(rng)
         .unwrap();
     if rng.random() {
@@ -97,7 +99,10 @@ pub(super) fn detection(cluster: &mut Cluster, victims: &[usize]) -> Duration {
 #[ignore = "long"]
 fn damping_lasts_while_it_prevents_verdicts() {
     for (nodes, dead) in [(2, 0), (3, 1), (4, 0), (12, 0)] {
-        let mut cluster = Cluster::of(nodes).warm_up(70 * SECOND).form();
+        let mut cluster = Cluster::of(nodes)
+            .config(short_pause)
+            .warm_up(70 * SECOND)
+            .form();
         (nodes - dead..nodes).for_each(|it| cluster.crash(it));
         for pause in 1..=17 {
             cluster.pass(86 * SECOND + 130 * MILLI);
@@ -122,7 +127,7 @@ fn damping_lasts_while_it_prevents_verdicts() {
 fn outages_do_not_delay_the_detection_of_a_later_crash() {
     for nodes in [4, 6, 20] {
         for (is_rack, victims) in [(false, &[1][..]), (false, &[1, 2]), (true, &[1])] {
-            let mut cluster = Cluster::of(nodes).form();
+            let mut cluster = Cluster::of(nodes).config(short_pause).form();
             for _ in 0..3 {
                 match is_rack {
                     true => cluster.cut_off(0..nodes / 2),
@@ -145,7 +150,7 @@ fn outages_do_not_delay_the_detection_of_a_later_crash() {
 #[test]
 #[ignore = "long"]
 fn a_flapping_link_between_racks_is_damped() {
-    let mut cluster = Cluster::of(10).form();
+    let mut cluster = Cluster::of(10).config(short_pause).form();
     for outage in 1..=6 {
         cluster.cut_off(0..5);
         cluster.pass(4500 * MILLI);

@@ -464,28 +464,4 @@ impl Config {
             encryption: crate::Encryption::Require,
         }
     }
-
-    /// The defaults with [`Preset::Wan`].
-    #[must_use]
-    pub const fn wan() -> Self {
-        Self::with_preset(Preset::Wan)
-    }
-
-    /// The defaults with [`Preset::LowTraffic`].
-    #[must_use]
-    pub const fn low_traffic() -> Self {
-        Self::with_preset(Preset::LowTraffic)
-    }
-
-    /// The defaults with [`Preset::Local`].
-    #[must_use]
-    pub const fn local() -> Self {
-        Self::with_preset(Preset::Local)
-    }
-
-    const fn with_preset(preset: Preset) -> Self {
-        let mut config = Self::lan();
-        config.set_preset(preset);
-        config
-    }
 }

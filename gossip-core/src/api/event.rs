@@ -164,11 +164,8 @@ pub enum Event {
         /// Why the join completed.
         cause: JoinCause,
     },
-    /// This node has joined and has the map of the members that it knows. Emitted once;
+    /// This node has its cluster's map, and is [ready](crate::Node::readiness). Emitted once;
     /// [`Node::is_map_synced`](crate::Node::is_map_synced) returns the current status.
-    ///
-    /// A node whose seeds do not answer emits this too; see
-    /// [`Node::readiness`](crate::Node::readiness).
     MapSynced,
     /// This node cannot finish its initial sync: it reaches no ready member, and a member that held
     /// shared keys is down, has left or has restarted without them. Bring the member back, or give

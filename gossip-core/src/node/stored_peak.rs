@@ -127,7 +127,7 @@ mod tests {
         run(&mut record, &[(2, 995)]);
         assert_eq!(restored(&record), 10);
         run(&mut record, &[(2, 1001)]);
-        assert!(record.is_empty());
+        assert_eq!(record, [0, 0, 0]);
     }
 
     #[test]

@@ -129,6 +129,7 @@ mod tests {
         let now = Instant::ORIGIN;
         // It is the only member, so it agrees with itself.
         let mut node = Node::new(Config::lan(), identity, [1; 32], now, wall).unwrap();
+        node.start_alone();
         node.handle_timeout(now);
         let mut agreed = AgreedRing::new(Key::new("ring").unwrap());
         assert!(agreed.settle(&node).is_none(), "it shows nothing yet");

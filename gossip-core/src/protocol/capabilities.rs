@@ -49,3 +49,20 @@ pub(crate) fn require_all(members: &Members, capability: Capability) -> Result<(
     require(capability, members.table.lacking(capability))?;
     Err(CommandError::ClusterUnknown { capability })
 }
+
+#[cfg(all(test, feature = "broadcast-channel"))]
+mod tests {
+    use super::*;
+    use crate::protocol::testing::context;
+
+    #[test]
+    fn no_capability_is_assumed_before_the_cluster_is_known() {
+        let mut members = context(|_| {}).members;
+        let capability = Capability::BroadcastChannel;
+        let unknown = Err(CommandError::ClusterUnknown { capability });
+        members.is_learned = false;
+        assert_eq!(require_all(&members, capability), unknown);
+        members.is_learned = true;
+        assert_ne!(require_all(&members, capability), unknown);
+    }
+}

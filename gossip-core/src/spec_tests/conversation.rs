@@ -58,7 +58,8 @@ impl Network {
         let identity = Identity::new(name, address(port)).unwrap();
         let seed = [u8::try_from(port).unwrap(); 32];
         let wall = UnixTime::from_millis(START_UNIX_MS + now);
-        let node = Node::new(config, identity, seed, at(now), wall).unwrap();
+        let mut node = Node::new(config, identity, seed, at(now), wall).unwrap();
+        node.start_alone();
         self.nodes.push(node);
     }
 

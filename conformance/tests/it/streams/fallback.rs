@@ -60,6 +60,9 @@ fn blocking_udp_marks_nobody_down_at_any_moment() {
 fn a_cluster_forms_without_udp_and_detects_a_crash_as_fast() {
     let detection_time = |mode, is_blocked, is_silent| {
         let mut world = World::new(4, &[mode; 6]);
+        for host in &mut world.hosts {
+            crate::short_pause(host.config.insert(Config::lan()));
+        }
         (0..6).for_each(|host| world.block_udp(host, is_blocked, is_blocked));
         let mut world = world.form();
         world.replicate(2, "key", SECOND);

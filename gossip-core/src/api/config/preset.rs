@@ -40,11 +40,31 @@ impl Preset {
     /// The default configuration with this preset.
     #[must_use]
     pub const fn config(self) -> Config {
-        Config::with_preset(self)
+        let mut config = Config::lan();
+        config.set_preset(self);
+        config
     }
 }
 
 impl Config {
+    /// The defaults with [`Preset::Wan`].
+    #[must_use]
+    pub const fn wan() -> Self {
+        Preset::Wan.config()
+    }
+
+    /// The defaults with [`Preset::LowTraffic`].
+    #[must_use]
+    pub const fn low_traffic() -> Self {
+        Preset::LowTraffic.config()
+    }
+
+    /// The defaults with [`Preset::Local`].
+    #[must_use]
+    pub const fn local() -> Self {
+        Preset::Local.config()
+    }
+
     /// Applies a preset. It replaces `interval`, `fanout`, `neighbours`, `phi_suspect`,
     /// `phi_convict`, `min_deviation`, `acceptable_pause` and `max_datagram`. The keys, the seeds,
     /// the cluster name and all other settings stay.

@@ -166,7 +166,7 @@ fn time_never_runs_backwards() {
 
 #[test]
 fn a_silent_member_without_other_votes_is_suspect_until_its_refutation_is_overdue() {
-    let mut node = node();
+    let mut node = node_with("a", 1, |config| config.acceptable_pause = 1.4);
     let generation = generation_after(0);
     // Heartbeats identify their sender by the upper bytes of its id, so those must differ.
     let id = |member: u64| NodeId::from_u64(member << 48);

@@ -14,12 +14,13 @@ fn alone(change: impl FnOnce(&mut Config)) -> Readiness {
 }
 
 #[test]
-fn only_the_first_seed_or_a_bootstrap_node_is_ready_alone() {
+fn only_a_bootstrap_node_or_one_without_other_seeds_is_ready_alone() {
     assert_eq!(node().readiness(), Readiness::Ready, "no seeds");
     for (ports, bootstrap, expected) in [
         (&[1][..], false, Readiness::NoSeedAnswered),
         (&[1, 2], false, Readiness::NoSeedAnswered),
-        (&[2, 1], false, Readiness::Ready),
+        (&[2, 1], false, Readiness::NoSeedAnswered),
+        (&[2], false, Readiness::Ready),
         (&[1], true, Readiness::Ready),
         (&[], false, Readiness::SeedsUnresolved),
         (&[], true, Readiness::Ready),
@@ -45,17 +46,16 @@ fn a_bootstrap_node_waits_for_its_seeds_and_for_the_expected_members() {
 }
 
 #[test]
-fn the_lowest_address_of_the_first_seed_name_may_start_a_cluster() {
-    let other_family: SocketAddr = "[fd00::1]:1".parse().unwrap();
+fn a_node_is_ready_alone_once_its_seed_name_resolves_only_to_itself() {
     let dual_stack = "[::]:2".parse().unwrap();
     for (first, expected) in [
         (&[][..], Readiness::NoSeedAnswered),
         (&[address(1)], Readiness::NoSeedAnswered),
         (&[address(2), address(1)], Readiness::NoSeedAnswered),
-        (&[address(3), address(2)], Readiness::Ready),
-        (&[other_family, address(2)], Readiness::Ready),
+        (&[address(3), address(2)], Readiness::NoSeedAnswered),
+        (&[address(2)], Readiness::Ready),
     ] {
-        // The node's own address is listed too, but not first.
+        // The node's own address is listed too.
         let texts = ["first:1".to_string(), address(2).to_string()];
         let mut list = SeedList::parse(&[], &texts).unwrap();
         let mut node = node_with("b", 2, |config| config.seeds_to_come = true);
@@ -80,14 +80,19 @@ fn a_node_whose_seed_names_are_withdrawn_starts_a_cluster() {
 }
 
 #[test]
-fn a_node_recognises_itself_as_the_first_seed_under_another_address() {
+fn a_node_recognises_itself_as_its_only_seed_under_another_address() {
     let (other, own) = ("192.0.2.1:2", "192.0.2.2:2");
     for (seeds, from, expected) in [
-        ([own, other], own, Readiness::Ready),
+        ([own, own], own, Readiness::Ready),
+        ([own, other], own, Readiness::NoSeedAnswered),
         ([other, own], own, Readiness::NoSeedAnswered),
         ([own, own], "192.0.2.3:2", Readiness::Ready),
         ([other, own], "192.0.2.3:2", Readiness::NoSeedAnswered),
-        (["127.0.1.1:2", other], "127.0.0.1:2", Readiness::Ready),
+        (
+            ["127.0.1.1:2", "127.0.0.1:2"],
+            "127.0.0.2:2",
+            Readiness::Ready,
+        ),
         (
             ["127.0.1.1:2", "127.0.0.3:2"],
             "127.0.0.3:2",

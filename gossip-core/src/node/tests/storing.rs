@@ -290,13 +290,15 @@ fn a_store_of_the_third_format_is_read_by_all_later_versions() {
 #[test]
 fn the_format_records_of_earlier_releases_are_read_and_replaced() {
     let (mut records, mut node) = stored();
+    node.start_alone();
     put(&mut node, "k", "v");
     keep(&mut records, node.poll_store());
     let current = records[&[0][..]].clone();
-    let (empty_list, names) = current[1..].split_last().unwrap();
-    assert_eq!((current[0], *empty_list), (3, 0));
+    // An empty list, no peak size, and the flag of a synced map.
+    let names = current[1..].strip_suffix(&[0, 0, 0, 0, 1]).unwrap();
+    assert_eq!(current[0], 3);
     let no_list: &[u8] = &[];
-    for (format, list) in [(1, no_list), (2, &[0]), (2, &[1, 7, 1, b'c'])] {
+    for (format, list) in [(1, no_list), (2, &[0]), (2, &[1, 7, 1, b'c']), (3, &[0])] {
         records.insert([0].into(), [&[format], names, list].concat());
         let mut node = restore("a", 1, WALL, &records, |_| ()).unwrap();
         assert_eq!(read(&node, "k").unwrap(), b"v");
@@ -352,13 +354,14 @@ fn stored_address_is_skipped_if_not_admitted() {
 }
 
 #[test]
-fn a_node_without_stored_peers_to_contact_joins_at_once() {
+fn a_node_without_stored_peers_to_contact_may_start_alone() {
     let joined = Event::Joined {
         members: 0,
         cause: JoinCause::NoSeeds,
     };
     let (mut records, _) = stored();
     let mut lone = restore("a", 1, WALL, &records, |_| ()).unwrap();
+    lone.start_alone();
     assert!(events(&mut lone).contains(&joined));
 
     let mut nodes = [lone, node_with_seed("b", 2, 1)];
@@ -366,8 +369,10 @@ fn a_node_without_stored_peers_to_contact_joins_at_once() {
     keep(&mut records, nodes[0].poll_store());
     let admit = |config: &mut Config| config.admit.allow_range("10.0.0.0/8".parse().unwrap());
     let mut peer_not_admitted = restore("a", 1, WALL, &records, admit).unwrap();
+    peer_not_admitted.start_alone();
     assert!(events(&mut peer_not_admitted).contains(&joined));
     let mut at_address_of_peer = restore("a", 2, WALL, &records, |_| ()).unwrap();
+    at_address_of_peer.start_alone();
     assert!(events(&mut at_address_of_peer).contains(&joined));
 }
 

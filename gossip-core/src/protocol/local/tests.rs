@@ -29,7 +29,7 @@ const RIVAL: Origin = Origin {
 
 /// A node that is up, and its context with no pending effects.
 fn up() -> (Local, Context) {
-    let mut context = context(|_| {});
+    let mut context = context(|config: &mut Config| config.bootstrap = true);
     let mut local = Local::new();
     local.begin_joining(
         &context.env,
@@ -102,8 +102,8 @@ fn frontier(context: &Context) -> u64 {
 }
 
 #[test]
-fn a_node_without_seeds_is_up_at_once_and_announces_itself_once() {
-    let mut context = context(|_| {});
+fn a_bootstrap_node_without_seeds_is_up_at_once_and_announces_itself_once() {
+    let mut context = context(|config: &mut Config| config.bootstrap = true);
     let mut local = Local::new();
     local.begin_joining(
         &context.env,
