@@ -362,8 +362,10 @@ impl SharedMap {
         window: u32,
     ) -> bool {
         let session = (peer.origin, number);
-        // Only a delta shows its receiver that nothing else is missing.
-        let is_initial = pull.ask == Ask::Delta && self.map.serves_initial_sync();
+        // Only a delta shows its receiver that nothing else is missing. A receiver without a basis
+        // also ignores the first batches of a log, and a hand-over cannot wait until it has one.
+        let is_initial = pull.ask == Ask::Delta
+            && (self.map.serves_initial_sync() || self.hand_over.has_begun());
         // Batches would hold the turn of an upload, and bring only one window per request.
         let is_delta = is_initial || self.uplink.uploads().serves(peer.origin);
         let lacking = (pull.session == 0 && !is_delta)
