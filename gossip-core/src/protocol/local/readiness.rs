@@ -225,10 +225,10 @@ impl Local {
     pub(crate) fn on_own_datagram(&mut self, env: &Env, from: SocketAddr) {
         let seeds = &env.config.seeds;
         self.readiness.aliases.retain(|it| seeds.contains(it));
-        // The source may be a third address, such as the primary address of the interface. That
-        // identifies the seed only if no other one is contacted.
-        let is_only_seed = seeds.iter().filter(|it| **it != env.address).count() == 1;
         for seed in seeds {
+            // The source may be a third address, such as the primary address of the interface. That
+            // identifies the seed only if no other one is contacted.
+            let is_only_seed = seeds.iter().all(|it| it == seed || *it == env.address);
             // A datagram to 127.0.1.1, which Debian assigns to the host name, comes from 127.0.0.1.
             let is_other_loopback = seed.ip().is_loopback()
                 && from.ip().is_loopback()
