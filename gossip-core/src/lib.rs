@@ -181,11 +181,12 @@ pub use crate::api::command::{
 };
 #[cfg(feature = "compression")]
 pub use crate::api::config::Compression;
+pub use crate::api::config::preset::Preset;
 #[cfg(feature = "encryption")]
 pub use crate::api::config::secret::{Encryption, MAX_KEYS, SecretKey, SecretKeyError};
 pub use crate::api::config::{
     AddressRange, AddressRangeError, Admission, Config, ConfigError, ConfigWarning, Dissemination,
-    Mode, PhiModel, Preset, Setting, SettingsDigest,
+    Mode, PhiModel, Setting, SettingsDigest,
 };
 #[cfg(feature = "coordinates")]
 pub use crate::api::coordinate::Coordinate;

@@ -11,7 +11,7 @@ mod check;
 #[cfg(feature = "compression")]
 mod compression;
 mod digest;
-mod preset;
+pub(crate) mod preset;
 #[cfg(feature = "encryption")]
 pub(crate) mod secret;
 mod setting;
@@ -27,7 +27,6 @@ pub use admission::{AddressRange, AddressRangeError, Admission};
 #[cfg(feature = "compression")]
 pub use compression::Compression;
 pub use digest::SettingsDigest;
-pub use preset::Preset;
 pub use setting::{ConfigError, ConfigWarning, Setting};
 
 /// The default of `Config::neighbours`.

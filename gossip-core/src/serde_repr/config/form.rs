@@ -14,7 +14,8 @@ use serde::ser::{Serialize, Serializer};
 
 use super::raw::Raw;
 use super::units::{format_duration, parse_duration, parse_size};
-use crate::api::config::{AddressRange, Admission, Dissemination, Mode, PhiModel, Preset};
+use crate::api::config::preset::Preset;
+use crate::api::config::{AddressRange, Admission, Dissemination, Mode, PhiModel};
 use crate::base::identity::Name;
 use crate::base::key_value::{Key, Value};
 use crate::serde_repr::{Hex, from_hex};

@@ -13,7 +13,7 @@ use serde::ser::{Serialize, Serializer};
 use super::form::Secrets;
 use super::form::{Form, List, Plain, Size, Timeout, unknown};
 use super::table::{Fields, Table, read_table, read_value, write_table};
-use crate::api::config::Preset;
+use crate::api::config::preset::Preset;
 use crate::api::config::{Admission, Config, Dissemination, Mode, PhiModel};
 use crate::base::identity::Name;
 use crate::base::key_value::{Key, Value};
