@@ -100,7 +100,8 @@ fn an_endless_client_fails_the_run_unless_it_is_declared() {
 fn a_timeline_has_every_key_of_an_update() {
     let test = || {
         let mut cluster = Simulation::of(1).start(idle);
-        cluster.pass(SECOND);
+        // The timeline shows data once the node is ready.
+        cluster.pass(5 * SECOND);
         for key in ["a", "b", "c", "d", "lease"] {
             cluster.handle(0).map().put(key, "1").unwrap();
         }

@@ -124,7 +124,8 @@ mod tests {
 
     #[test]
     fn the_detection_bound_is_six_seconds_without_loss() {
-        let config = Config::lan();
+        let mut config = Config::lan();
+        config.acceptable_pause = 1.4;
         assert_eq!(bounds(&config, &[]), [6]);
         let paused = Episode {
             number: 1,

@@ -52,17 +52,20 @@ pub(crate) fn require_all(members: &Members, capability: Capability) -> Result<(
 
 #[cfg(all(test, feature = "broadcast-channel"))]
 mod tests {
+    use siphasher::sip::SipHasher13;
+
     use super::*;
+    use crate::model::member_log::table_hash::HashKey;
+    use crate::model::membership::Table;
     use crate::protocol::testing::context;
 
     #[test]
     fn no_capability_is_assumed_before_the_cluster_is_known() {
         let mut members = context(|_| {}).members;
-        let capability = Capability::BroadcastChannel;
-        let unknown = Err(CommandError::ClusterUnknown { capability });
-        members.is_learned = false;
-        assert_eq!(require_all(&members, capability), unknown);
-        members.is_learned = true;
-        assert_ne!(require_all(&members, capability), unknown);
+        members.table = Table::new(HashKey::of("test"), SipHasher13::new(), 0);
+        for is_learned in [false, true] {
+            members.is_learned = is_learned;
+            assert_eq!(all_have(&members, Capability::BroadcastChannel), is_learned);
+        }
     }
 }

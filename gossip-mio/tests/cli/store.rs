@@ -102,8 +102,8 @@ fn write(
         let Some((status, response)) = answer else {
             return;
         };
-        if status == 404 && value.is_none() {
-            // An agent that lost its store and restarted first does not know the key yet.
+        if matches!(status, 404 | 503) && value.is_none() {
+            // An agent without a stored map has not synced, or does not know the key yet.
             allowed.pop();
             continue;
         }

@@ -41,7 +41,10 @@ impl Pod {
 
     /// Whether it reads the member state that `owner` wrote at its start.
     fn has_state_of(&self, owner: &Self) -> bool {
-        let request = format!("GET /v1/state?prefix=started&member={}", owner.name);
+        let request = format!(
+            "GET /v1/state?prefix=started&allow_unsynced&member={}",
+            owner.name
+        );
         self.agent
             .request(&request, "")
             .contains(&owner.first_state())

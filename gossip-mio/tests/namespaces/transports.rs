@@ -222,7 +222,8 @@ pub(crate) fn low_path_mtu() {
     let flags = "--transport tcp --bind 10.0.0.2:7946 --seed 10.0.0.1:7946";
     let newcomer = Agent::start(&host, "newcomer", flags);
     until("the map arrives", || {
-        newcomer.json("ls").as_array().unwrap().len() == holder.json("ls").as_array().unwrap().len()
+        let keys = |agent: &Agent| agent.json("ls --allow-unsynced").as_array().unwrap().len();
+        keys(&newcomer) == keys(&holder)
     });
 }
 

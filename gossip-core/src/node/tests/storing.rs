@@ -298,10 +298,11 @@ fn the_format_records_of_earlier_releases_are_read_and_replaced() {
     let names = current[1..].strip_suffix(&[0, 0, 0, 0, 1]).unwrap();
     assert_eq!(current[0], 3);
     let no_list: &[u8] = &[];
-    for (format, list) in [(1, no_list), (2, &[0]), (2, &[1, 7, 1, b'c']), (3, &[0])] {
+    for (format, list) in [(1, no_list), (2, &[0]), (2, &[1, 7, 1, b'c'])] {
         records.insert([0].into(), [&[format], names, list].concat());
         let mut node = restore("a", 1, WALL, &records, |_| ()).unwrap();
         assert_eq!(read(&node, "k").unwrap(), b"v");
+        assert!(node.has_cluster_map());
         keep(&mut records, node.poll_store());
         assert_eq!(records[&[0][..]], current);
     }

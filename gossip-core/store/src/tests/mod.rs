@@ -319,6 +319,7 @@ fn only_urgent_changes_are_committed_ahead_of_the_pace() {
     let store = Store::open(folder.path().join("a.redb"), Duration::MAX).unwrap();
     let mut store = store.with_urgent_commits();
     let mut node = node(&mut store, "a").unwrap();
+    node.start_alone();
     for n in 0..100 {
         put(&mut node, "key", &n.to_string());
         store.follow(&mut node);

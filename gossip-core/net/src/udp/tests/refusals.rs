@@ -69,9 +69,9 @@ fn ipv6_and_dual_stack_sockets_report_refusals() {
 }
 
 #[test]
-fn the_error_queue_is_off_by_default() {
+fn the_error_queue_is_off_unless_refusals_are_trusted() {
     use nix::sys::socket::{getsockopt, sockopt::Ipv4RecvErr};
-    let udp = loopback(true);
+    let udp = open("127.0.0.1:0", |config| config.node.trust_refusals = false).unwrap();
     assert_eq!(getsockopt(&*udp.socket.socket(), Ipv4RecvErr), Ok(false));
 }
 
