@@ -35,6 +35,7 @@ mod draining;
 mod draws;
 mod eviction;
 mod exchange;
+mod expired_values;
 mod expiry;
 #[cfg(feature = "service")]
 mod exploring;

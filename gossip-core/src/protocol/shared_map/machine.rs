@@ -216,6 +216,11 @@ impl SharedMap {
         self.offers.on_round(env, self.receiving.is_busy());
         self.spread_soon(env, effects);
         self.sending.sessions.follow_deaths(&self.map);
+        if self.is_synced() && members.is_learned && self.map.has_erased_values() {
+            self.reclaim.expiry_grace.on_round(env, members);
+        } else {
+            self.reclaim.expiry_grace.suspend();
+        }
         self.reclaim
             .on_round(env, members, clocks, effects, &mut self.map);
         if !self.is_synced() {

@@ -14,7 +14,7 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::tombstones::Deletes;
+use super::tombstones::{Deletes, Kind};
 use crate::base::key_value::Policy;
 use crate::base::origin::Origin;
 use crate::base::time::millis;
@@ -44,11 +44,27 @@ impl Contest {
 impl Map {
     /// Collects tombstones that are older than `grace`. Returns whether work is left.
     pub fn collect(&mut self, grace: Duration) -> bool {
+        let is_left = self.collect_kind(Kind::Expiry, grace);
+        is_left || self.collect_kind(Kind::Delete, grace)
+    }
+
+    /// Collects the erased values that expired more than `grace` ago (rule M14b). Returns whether
+    /// work is left.
+    pub fn collect_expired(&mut self, grace: Duration) -> bool {
+        self.collect_kind(Kind::Expiry, grace)
+    }
+
+    /// Whether [`collect_expired`](Self::collect_expired) can have anything to do.
+    pub(crate) fn has_erased_values(&self) -> bool {
+        self.garbage.tombstones().has_due(Kind::Expiry, u64::MAX)
+    }
+
+    fn collect_kind(&mut self, kind: Kind, grace: Duration) -> bool {
         let Some(due) = self.wall.as_millis().checked_sub(millis(grace)) else {
             return false;
         };
-        let batches = (self.garbage.tombstones()).due_batches(due, self.writes_per_step());
-        self.retire_all(batches) > 0 && self.garbage.tombstones().has_due(due)
+        let batches = (self.garbage.tombstones()).due_batches(kind, due, self.writes_per_step());
+        self.retire_all(batches) > 0 && self.garbage.tombstones().has_due(kind, due)
     }
 
     /// Collects the tombstones of shared keys beyond `max`. Returns whether work is left.

@@ -11,7 +11,7 @@ use crate::model::replica::storage::slab::{Held, WriteSlot};
 
 /// Why a write has no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+pub(super) enum Kind {
     /// The application has deleted its key.
     Delete,
     /// Its TTL has passed, or it covers a value that has lost a conflict (rule M16).
@@ -95,8 +95,8 @@ impl Tombstones {
     }
 
     /// Whether a tombstone dates from `due` (Unix milliseconds) or earlier.
-    pub(super) fn has_due(&self, due: u64) -> bool {
-        self.due(due).next().is_some()
+    pub(super) fn has_due(&self, kind: Kind, due: u64) -> bool {
+        self.oldest(kind, due).next().is_some()
     }
 
     /// The slots of the tombstones that date from `due` or earlier.
@@ -111,14 +111,11 @@ impl Tombstones {
     }
 
     /// The batches that start within the first `max` tombstones from `due` or earlier.
-    pub(super) fn due_batches(&self, due: u64, max: usize) -> Vec<Deletes> {
-        let (mut batches, mut left) = (Vec::new(), max);
-        for kind in [Kind::Expiry, Kind::Delete] {
-            let oldest: Vec<_> = self.oldest(kind, due).take(left).collect();
-            left = left.saturating_sub(oldest.len());
-            for entries in oldest.chunk_by(Tombstone::is_same_batch) {
-                self.add_batch(&mut batches, kind, entries);
-            }
+    pub(super) fn due_batches(&self, kind: Kind, due: u64, max: usize) -> Vec<Deletes> {
+        let mut batches = Vec::new();
+        let oldest: Vec<_> = self.oldest(kind, due).take(max).collect();
+        for entries in oldest.chunk_by(Tombstone::is_same_batch) {
+            self.add_batch(&mut batches, kind, entries);
         }
         batches
     }

@@ -6,6 +6,7 @@
 use core::time::Duration;
 
 use super::clock_quorum::ClockQuorum;
+use super::expiry_grace::ExpiryGrace;
 use super::upkeep::keep_own_log_open;
 use crate::base::rng;
 use crate::base::time::{Instant, UnixTime};
@@ -80,6 +81,7 @@ pub(crate) struct Reclaim {
     /// eventually remove the others, and must not then mistake themselves for a majority.
     peak_members: usize,
     pub(crate) quorum: ClockQuorum,
+    pub(crate) expiry_grace: ExpiryGrace,
     /// Whether the map is over its limit while it holds expired values.
     needs_clocks: bool,
     /// The time up to which expired values are being erased because of later writers.
@@ -204,7 +206,9 @@ impl Reclaim {
             .take_if(|time| map.erase_expired(*time, 0) == 0);
         let is_sweeping = map.sweep(uptime) || self.outlived.is_some();
         let freed_state = map.collect_state(Some(env.intervals(STATE_GC_GRACE_INTERVALS)));
-        let is_collecting = map.collect(env.config.gc_grace) || freed_state > 0;
+        let grace = self.expiry_grace.current();
+        let has_expired = grace.is_some_and(|grace| map.collect_expired(grace));
+        let is_collecting = has_expired || map.collect(env.config.gc_grace) || freed_state > 0;
         self.has_work =
             self.is_superseding || self.is_freeing_losers || is_sweeping || is_collecting;
         self.enforce_limit(env, map);

@@ -3,12 +3,14 @@
 //! This group owns the schedules; the replica does the work. Its parts run independently:
 //!
 //! - `collection` frees expired values and tombstones, and `clock_quorum` confirms expiry for it;
+//! - `expiry_grace` decides how long it keeps the tombstones of expired values;
 //! - `orphans` ends the member state of departed members;
 //! - `folding` folds their counter subtotals;
 //! - `upkeep` closes their logs, and prunes those that the other parts have emptied.
 
 pub(super) mod clock_quorum;
 pub(super) mod collection;
+mod expiry_grace;
 pub(super) mod folding;
 pub(super) mod orphans;
 pub(super) mod upkeep;
