@@ -95,12 +95,12 @@ impl Confirmation {
             let Some((_, upto)) = self.range(own) else {
                 break;
             };
-            let (origin, number) = match (head, part) {
-                (
-                    BroadcastHead::Advertisement,
-                    Numbered::Position { origin, number } | Numbered::Event { origin, number, .. },
-                ) => (origin, number),
-                _ => continue,
+            let (
+                BroadcastHead::Advertisement,
+                Numbered::Position { origin, number } | Numbered::Event { origin, number, .. },
+            ) = (head, part)
+            else {
+                continue;
             };
             if origin == own_origin {
                 self.confirmed = self.confirmed.max(number.min(upto));

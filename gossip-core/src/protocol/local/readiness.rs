@@ -188,6 +188,7 @@ impl Local {
     }
 
     /// Whether this node has been ready at any time.
+    #[cfg(feature = "map")]
     pub(crate) const fn was_ready(&self) -> bool {
         self.readiness.was_ready
     }
