@@ -241,7 +241,9 @@ pub(crate) fn contact_peers(
         }
         Seeds::None => {}
     }
-    if !node.is_joining() && !matches!(seeds, Seeds::All | Seeds::One(0)) {
+    // A newcomer may not have learned the seed yet, and a crowd of them would load it.
+    let is_settled = !node.is_joining() && !node.has_just_started();
+    if is_settled && !matches!(seeds, Seeds::All | Seeds::One(0)) {
         call_absent_first_seed(env, members, effects);
     }
     // Members that stopped with this node may still be starting, and one that has lost its store
