@@ -7,5 +7,5 @@ mod application;
 
 libfuzzer_sys::fuzz_target!(|script: &[u8]| {
     let wrong = application::play(1, script).expect("the application's commands are valid");
-    assert_eq!(wrong, [], "jobs that are not run by exactly one member");
+    assert!(wrong.is_empty(), "not run by exactly one member: {wrong:?}");
 });
