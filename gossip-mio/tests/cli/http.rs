@@ -42,6 +42,17 @@ fn status(address: SocketAddr, request: &str, headers: &str) -> u16 {
     head.split(' ').nth(1).unwrap().parse().unwrap()
 }
 
+/// Waits for the next byte without consuming it. `None` once the stream has ended or failed.
+pub(crate) fn peek(reader: &mut impl std::io::BufRead) -> Option<u8> {
+    loop {
+        match reader.fill_buf() {
+            // The exit of another test's child process interrupts a read that has a timeout.
+            Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
+            result => return result.ok()?.first().copied(),
+        }
+    }
+}
+
 #[test]
 fn the_tcp_listener_is_read_only() {
     let (a, address) = readable("a", &["--http-max-streams=0", "--http-max-persistent=0"]);

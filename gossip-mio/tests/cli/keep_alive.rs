@@ -10,7 +10,7 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use serde_json::Value;
 
 use crate::agent::{Agent, LIMIT};
-use crate::http::readable;
+use crate::http::{peek, readable};
 
 const LOW_LIMITS: [&str; 2] = ["--http-max-streams=0", "--http-max-persistent=2"];
 
@@ -382,7 +382,7 @@ fn idle_streams_send_spaces_and_long_lines_stay_json() {
         client
             .send(&format!("GET /v1/{target}&keep_alive=1s HTTP/1.0\r\n\r\n"))
             .head();
-        assert_eq!(client.0.fill_buf().unwrap()[0], b' ');
+        assert_eq!(peek(&mut client.0), Some(b' '));
         client
     });
     let value = "v".repeat(50_000);
@@ -412,7 +412,7 @@ fn keep_alives_are_the_default_and_do_not_extend_the_timeout_of_a_command() {
     command.env("GOSSIP_SOCKET", &a.socket);
     let (sender, exited) = std::sync::mpsc::channel();
     thread::spawn(move || sender.send(command.output().unwrap().status.code()));
-    assert_eq!(proxy.0.fill_buf().unwrap()[0], b' ');
+    assert_eq!(peek(&mut proxy.0), Some(b' '));
     assert_eq!(exited.recv_timeout(LIMIT), Ok(Some(4)));
 }
 
@@ -498,7 +498,7 @@ fn more_active_clients_than_slots_lose_no_write() {
                 while done < 4 {
                     // An evicted connection has not processed its request, so it can be repeated.
                     let is_open = client.0.get_mut().write_all(add.as_bytes()).is_ok()
-                        && client.0.fill_buf().is_ok_and(|bytes| !bytes.is_empty());
+                        && peek(&mut client.0).is_some();
                     let response = is_open.then(|| client.response());
                     done += usize::from(response.as_ref().is_some_and(|one| one.status == 200));
                     if response.is_none_or(|one| one.header("Connection") == Some("close")) {
@@ -570,7 +570,7 @@ fn a_stream_that_ends_after_a_space_ends_with_json() {
         client
             .send(&format!("GET /v1/{target}&keep_alive=1s HTTP/1.0\r\n\r\n"))
             .head();
-        while client.0.fill_buf().unwrap()[0] != b' ' {
+        while peek(&mut client.0).unwrap() != b' ' {
             client.0.skip_until(b'\n').unwrap();
         }
         client

@@ -71,7 +71,7 @@ fn a_reader_that_stalls_within_a_snapshot_gets_a_new_one() {
     // With short lines, it could still be filling that buffer, and keep up with the deletes.
     import(&a, 1, &json!("v".repeat(1 << 20)));
     let mut watch = watch(&a, "");
-    assert!(!watch.fill_buf().unwrap().is_empty());
+    assert!(crate::http::peek(&mut watch).is_some());
     run(&a, "delete --prefix k/");
     assert_eq!(next(&mut watch)["complete"], false);
     let mut lines = std::iter::repeat_with(|| next(&mut watch))
@@ -171,7 +171,7 @@ fn stalled_watchers_hold_little_memory() {
         let before = resident_kib();
         let mut watches: Vec<_> = (0..256).map(|_| watch(&a, "")).collect();
         for watch in &mut watches {
-            watch.fill_buf().unwrap();
+            crate::http::peek(watch).unwrap();
         }
         // By the time that one has been served in full, the others have filled their sockets.
         while next(&mut watches[0])["complete"] == false {}
