@@ -13,7 +13,7 @@ fn restore(records: Vec<Record>) -> Node {
     Node::restore(config, identity, [1; 32], now, WALL, records).unwrap()
 }
 
-/// The whole map in a revision. Revision 0 is empty, and revision 1 fits store format 1.
+/// The whole map in a revision. Revision 0 is empty, and revision 1 is small.
 fn contents(revision: usize) -> Vec<(String, String)> {
     let text = format!("{revision:08}");
     let mut contents = vec![
@@ -48,7 +48,7 @@ fn recover(records: Vec<Record>) -> (Node, usize) {
         .map(|(key, _)| (key.to_owned(), read(&node, key).unwrap()))
         .collect();
     assert!(found == contents(revision), "revision {revision} is torn");
-    assert_eq!(format, [None, Some(1), Some(2)][revision.min(2)]);
+    assert_eq!(format, (revision > 0).then_some(3));
     (node, revision)
 }
 
