@@ -277,7 +277,7 @@ pub enum SpawnError {
         /// The bound or advertised address.
         address: SocketAddr,
     },
-    /// The node has TLS, but nothing that tells its cluster from another with the same CA.
+    /// The node has TLS, but no name that separates its cluster from another with the same CA.
     #[error(
         "this cluster would merge with any other that uses the same CA: set `node.cluster` or `tls.name`, or set `allow_unnamed_cluster` if it already runs without a name"
     )]

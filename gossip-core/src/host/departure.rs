@@ -171,7 +171,7 @@ impl Drop for Takeover {
             pump.transport.detach_from_reactor();
             return depart(pump, LastTurns::AwaitConfirmation);
         }
-        // Nobody is left to learn the outcome.
+        // No handle remains to receive the outcome.
         let _ = block_on(DROP_TIMEOUT, self.host.ended());
         let is_closing = slot.is_none_or(|slot| lock(&slot).is_none());
         if is_closing {

@@ -62,7 +62,7 @@ impl Local {
         }
     }
 
-    /// Ends the join of a node that has nobody to contact, and that nobody has contacted.
+    /// Ends the join of a node that has no seeds, and that no peer has contacted.
     pub(crate) fn start_alone(
         &mut self,
         env: &Env,
@@ -75,7 +75,7 @@ impl Local {
         }
     }
 
-    /// Records that a node which started without seeds now has somebody to contact.
+    /// Records that a node which started without seeds now has a seed or a peer.
     pub(crate) fn expect_answer(&mut self) {
         if self.standing == Standing::Joining && self.joining.cause == JoinCause::NoSeeds {
             self.joining.cause = JoinCause::NoAnswer;
