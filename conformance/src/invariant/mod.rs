@@ -7,6 +7,7 @@
 //! - [`Broadcasts`]: each is delivered to all, once and in the sender's order.
 //! - [`History`]: a view never regresses, and never contains what was not written.
 //! - [`Maps`]: no map value is lost, resurrected or misreported.
+//! - `Counters`: no increment counts twice, or after a delete that has seen it.
 //! - `Documents`: no node reads a torn value or part of a batch.
 //! - `MemberStates`: member state is read whole and in order, and ends with its owner.
 //! - `Ledger`: a synced node has the map, and a successful leave loses no write (feature `tools`).
@@ -19,6 +20,7 @@
 //! - [`SweepTimings`]: most runs of a sweep meet each [`Deadline`] that no guarantee states.
 
 mod broadcasts;
+mod counters;
 mod deadlines;
 mod documents;
 mod events;
@@ -43,6 +45,7 @@ use core::time::Duration;
 use gossip_core::{Generation, Instant, NodeId, Standing, Status};
 
 pub use broadcasts::Broadcasts;
+pub(crate) use counters::{COUNTER_PREFIX, Counters, Counting};
 pub use deadlines::{Deadline, MissedPercentile, SweepTimings, Timings};
 #[cfg(feature = "tools")]
 pub(crate) use documents::DOCUMENT_PREFIX;

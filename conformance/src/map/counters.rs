@@ -1,11 +1,12 @@
 //! Schedules in which replicas also add to a counter, fold it and delete it.
 //!
-//! The oracle knows nothing of folds. A replica's total must be the sum of each writer's latest
-//! subtotal within its frontiers, except those that a delete has seen.
+//! The oracle knows nothing of subtotals, receipts or folds. A replica's total must be the sum of
+//! the increments within its frontiers that no delete has seen. A put is a delete and an increment.
 //!
 //! The schedules assume only what rule M26c does. Within an epoch, any replica folds at any time,
 //! across any partition, and with wrong beliefs about who is gone. Between epochs the replicas
-//! converge, except for one that may stay away for any number of them.
+//! converge, except for one that may stay away for any number of them. A delete is collected only
+//! in a later epoch, which stands for `gc_grace`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,6 +21,9 @@ use super::{Flaw, Replicas};
 /// The length of an epoch on the clock of the passes, which is far ahead of all stamps.
 pub(super) const EPOCH_MS: u64 = 1 << 32;
 
+/// The ticks between two epochs, which exceed twice the skew of a clock.
+const EPOCH_GAP_TICKS: u64 = 40;
+
 type Vector = BTreeMap<Origin, u64>;
 
 /// The frontiers of a replica, including those of the logs that it has pruned.
@@ -32,31 +36,33 @@ fn covers(vector: &Vector, (origin, version): (Origin, u64)) -> bool {
     vector.get(&origin).is_some_and(|upto| version <= *upto)
 }
 
-/// Every subtotal and delete that was written.
+/// Every increment and delete that was made. All increments are positive.
 #[derive(Default)]
 struct Oracle {
-    subtotals: BTreeMap<(Origin, u64), i64>,
+    increments: Vec<((Origin, u64), i64)>,
     /// The dot of each delete, and what its writer knew.
     deletes: Vec<((Origin, u64), Vector)>,
 }
 
 impl Oracle {
-    fn subtotal(&self, known: &Vector, origin: Origin) -> i64 {
-        let upto = known.get(&origin).copied().unwrap_or(0);
-        let latest = self
-            .subtotals
-            .range((origin, 0)..=(origin, upto))
-            .next_back();
-        let is_deleted = |dot| {
-            let mut deletes = self.deletes.iter();
-            deletes.any(|(delete, seen)| covers(known, *delete) && covers(seen, dot))
-        };
-        let live = latest.filter(|(dot, _)| !is_deleted(**dot));
-        live.map_or(0, |(_, value)| *value)
+    /// The sum of the known increments, except those that one of these deletes has seen.
+    fn sum(&self, known: &Vector, applies: impl Fn((Origin, u64)) -> bool) -> i64 {
+        let deletes = || self.deletes.iter().filter(|(dot, _)| applies(*dot));
+        let mut sum = 0;
+        for (dot, by) in &self.increments {
+            if covers(known, *dot) && !deletes().any(|(_, seen)| covers(seen, *dot)) {
+                sum += by;
+            }
+        }
+        sum
     }
 
-    fn total(&self, known: &Vector) -> i64 {
-        known.keys().map(|it| self.subtotal(known, *it)).sum()
+    /// Checks a total. A delete that the replica lacks may have had an effect even if it was lost
+    /// later, because a writer that has it starts its next subtotal from zero.
+    fn check(&self, total: i64, known: &Vector) -> Result<(), Flaw> {
+        let min = self.sum(known, |_| true);
+        let max = self.sum(known, |delete| covers(known, delete));
+        compare(total, total.clamp(min, max))
     }
 }
 
@@ -79,14 +85,20 @@ struct Schedule<'a> {
     away: Option<Away>,
     /// Whether the counter is deleted. Only what all replicas have seen is then folded (rule M26d).
     has_deletes: bool,
-    /// Whether this epoch has had its delete. A replica could know a second one without the first.
-    was_deleted: bool,
+    /// When the epoch began.
+    began: u64,
 }
 
 impl Replicas {
     pub(super) fn play_with_counter(&mut self) -> Option<Flaw> {
         // A forgotten writer may lose writes, so there would be no exact total.
         self.max_pruned_origins = usize::MAX;
+        let has_deletes = self.rng.random_bool(0.6);
+        let collection = (self.grace, self.is_crowded);
+        if has_deletes {
+            self.grace = u64::MAX;
+            self.is_crowded = false;
+        }
         let mut schedule = Schedule {
             key: Key::new("counter").ok()?,
             oracle: Oracle::default(),
@@ -94,11 +106,13 @@ impl Replicas {
             settled: Vector::new(),
             ended: BTreeSet::new(),
             away: None,
-            has_deletes: self.rng.random_bool(0.3),
-            was_deleted: false,
+            has_deletes,
+            began: 0,
             world: self,
         };
-        schedule.play().err().or_else(|| self.finish())
+        let flaw = schedule.play().err();
+        (self.grace, self.is_crowded) = collection;
+        flaw.or_else(|| self.finish())
     }
 }
 
@@ -115,7 +129,15 @@ impl Schedule<'_> {
         }
         (self.world.replicas).extend(self.away.take().map(|it| it.replica));
         self.end_epoch()?;
-        // After a repair, the plain sum of the values is the total.
+        if self.has_deletes {
+            self.check_last_delete_leaves_nothing()
+        } else {
+            self.check_plain_sum()
+        }
+    }
+
+    /// After a repair, the plain sum of the values is the total.
+    fn check_plain_sum(&mut self) -> Result<(), Flaw> {
         self.fold(0, FoldPermit::Repair, false);
         let map = &self.world.replicas[0].map;
         let key = self.key.as_str().as_bytes();
@@ -123,7 +145,52 @@ impl Schedule<'_> {
         let sum: i64 = values
             .filter_map(|(_, write)| str::from_utf8(write.value?).ok()?.parse::<i64>().ok())
             .sum();
-        compare(sum, self.oracle.total(&vector(map)))
+        self.oracle.check(sum, &vector(map))
+    }
+
+    fn check_last_delete_leaves_nothing(&mut self) -> Result<(), Flaw> {
+        self.fold(0, FoldPermit::Repair, false);
+        self.replace_counter(0, None);
+        // A clock that was ahead may have put stamps in the future.
+        let held = self.world.replicas.iter().flat_map(|it| it.map.held());
+        let stamps = held.map(|(_, write)| write.stamp.time().as_millis());
+        self.world.time = stamps.fold(self.world.time, u64::max);
+        for _ in 0..2 {
+            self.end_epoch()?;
+            (0..self.world.replicas.len()).for_each(|at| self.collect(at));
+        }
+        let key = self.key.as_str().as_bytes();
+        let mut held = self.world.replicas.iter().flat_map(|it| it.map.held());
+        match held.any(|(_, write)| write.key == key) {
+            true => Err(Flaw::Restless),
+            false => Ok(()),
+        }
+    }
+
+    /// Deletes the counter, or puts a start value over it.
+    fn replace_counter(&mut self, at: usize, start: Option<i64>) {
+        let world = &mut *self.world;
+        let replica = &mut world.replicas[at];
+        let reading = replica.map.get(self.key.as_str().as_bytes());
+        // As a node does nothing for a missing key. A put over a plain value is no delete.
+        if reading.is_none_or(|it| start.is_some() && it.total.is_none()) {
+            return;
+        }
+        let seen = vector(&replica.map);
+        replica.use_receipts(true);
+        let dot = replica.replace_counter(world.time, &self.key, start, &mut world.truth);
+        self.oracle.deletes.push((dot, seen));
+        self.oracle.increments.extend(start.map(|by| (dot, by)));
+    }
+
+    /// Collects the tombstones of earlier epochs.
+    fn collect(&mut self, at: usize) {
+        let world = &mut *self.world;
+        world.replicas[at].finish_work(world.time, &mut world.truth);
+        let grace = world.time - self.began + EPOCH_GAP_TICKS / 2 * world.tick_ms;
+        // A node collects by the time of its cluster.
+        let grace = grace + world.replicas[at].clock_error;
+        world.replicas[at].collect(world.time, grace, &mut world.truth);
     }
 
     fn step(&mut self) -> Result<(), Flaw> {
@@ -135,14 +202,11 @@ impl Schedule<'_> {
                 self.replace(at);
             }
             37..55 if self.is_synced(at) => self.fold(at, FoldPermit::All, true),
-            55..58 if self.has_deletes && !self.was_deleted && self.is_synced(at) => {
-                let world = &mut *self.world;
-                let replica = &mut world.replicas[at];
-                let seen = vector(&replica.map);
-                let dot = replica.delete_counter(world.time, &self.key, &mut world.truth);
-                self.oracle.deletes.push((dot, seen));
-                self.was_deleted = true;
+            55..58 | 73..78 if self.has_deletes && self.is_synced(at) => {
+                let start = self.world.rng.random_range(-3000..1000);
+                self.replace_counter(at, (start > 0).then_some(start));
             }
+            78..84 if self.has_deletes => self.collect(at),
             58..63 => self.step_away()?,
             63..73 => {
                 let (other, world) = (self.world.pick(), &mut *self.world);
@@ -174,27 +238,27 @@ impl Schedule<'_> {
     fn check(&self, at: usize) -> Result<(), Flaw> {
         let (map, key) = (&self.world.replicas[at].map, self.key.as_str().as_bytes());
         let total = map.count(key).ok_or(Flaw::Diverged)?;
-        if map.get(key).map_or(Some(0), |it| it.total) != Some(total) {
+        let read = map.get(key).map(|it| it.total);
+        // Start values alone are no counter yet.
+        if read.is_none_or(|it| it.is_some()) && read.flatten().unwrap_or(0) != total {
             return Err(Flaw::Diverged);
         }
         match self.is_predictable(at) {
-            true => compare(total, self.oracle.total(&vector(map))),
+            true => self.oracle.check(total, &vector(map)),
             false => Ok(()),
         }
     }
 
     fn add(&mut self, at: usize) -> Result<(), Flaw> {
-        let is_predictable = self.is_predictable(at);
         let world = &mut *self.world;
         let by = world.rng.random_range(1..1000);
         let replica = &mut world.replicas[at];
-        let before = vector(&replica.map);
-        let (dot, subtotal) = replica.add(world.time, &self.key, by, &mut world.truth);
-        self.oracle.subtotals.insert(dot, subtotal);
-        match is_predictable {
-            true => compare(subtotal, self.oracle.subtotal(&before, dot.0) + by),
-            false => Ok(()),
-        }
+        replica.use_receipts(true);
+        let dot = replica.add(world.time, &self.key, by, &mut world.truth);
+        self.oracle
+            .increments
+            .push((dot.ok_or(Flaw::Diverged)?, by));
+        self.check(at)
     }
 
     /// Restarts a replica, usually with all its writes.
@@ -247,6 +311,14 @@ impl Schedule<'_> {
         if !self.world.settle() {
             return Err(Flaw::Restless);
         }
+        if self.has_deletes {
+            // No store is older than `gc_grace`.
+            let world = &mut *self.world;
+            world
+                .replicas
+                .iter_mut()
+                .for_each(|it| it.forget_earlier_stores(world.missing));
+        }
         // If all replicas have lost writes that the absent one has, none is synced until it
         // returns.
         if self.away.is_none() || self.is_synced(0) {
@@ -257,7 +329,9 @@ impl Schedule<'_> {
         for running in self.world.replicas.iter().map(Replica::id).chain(absent) {
             self.ended.remove(&running);
         }
-        (self.epoch, self.was_deleted) = (self.epoch + 1, false);
+        self.epoch += 1;
+        self.world.time += EPOCH_GAP_TICKS * self.world.tick_ms;
+        self.began = self.world.time;
         (0..self.world.replicas.len()).try_for_each(|at| self.check(at))
     }
 

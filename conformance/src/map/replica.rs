@@ -179,6 +179,14 @@ impl Replica {
         }
     }
 
+    /// Commits to its store, and makes that the earliest state from which it can restart.
+    pub(super) fn forget_earlier_stores(&mut self, missing: Missing) {
+        self.store(missing);
+        if let Some(latest) = self.stored.last().cloned() {
+            self.stored.fill(latest);
+        }
+    }
+
     /// The number of commits to its store.
     pub(super) fn batches(&self) -> usize {
         self.stored.len()

@@ -11,8 +11,8 @@ use super::time::Time;
 use gossip_core::{Event, Generation, Key, MAX_VALUE, Node, NodeId, Stamp};
 
 use crate::invariant::{
-    Clocks, Documents, Emitter, EventChecker, HeldWrite, History, MapView, Maps, MemberStates,
-    View, Violation, step,
+    Clocks, Counters, Documents, Emitter, EventChecker, HeldWrite, History, MapView, Maps,
+    MemberStates, View, Violation, step,
 };
 use crate::num::position;
 
@@ -59,6 +59,7 @@ pub(crate) struct Inspector {
     scrutiny: Scrutiny,
     history: History,
     maps: Maps,
+    pub(crate) counters: Counters,
     pub(crate) documents: Documents,
     pub(crate) member_states: MemberStates,
     pub(crate) events: EventChecker,
@@ -273,7 +274,8 @@ impl Inspector {
     /// Checks a node's state after its outputs have been drained.
     pub(crate) fn check_state(&mut self, now: Time, host: &Host) {
         let Some(node) = host.node() else { return };
-        if let Some(violation) = self.documents.check(node) {
+        if let Some(violation) = (self.documents.check(node)).or_else(|| self.counters.check(node))
+        {
             self.report(now, host.id(), violation);
         }
         self.sync_clocks(now, host);

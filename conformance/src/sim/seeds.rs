@@ -101,6 +101,7 @@ pub(crate) enum TrialStream {
     Impairments,
     Topologies,
     Outages,
+    Counters,
 }
 
 /// The seed of a whole run.
@@ -169,6 +170,7 @@ impl Seeds {
             TrialStream::Impairments => 132,
             TrialStream::Topologies => 133,
             TrialStream::Outages => 134,
+            TrialStream::Counters => 135,
         };
         self.keyed(purpose, 0, 0)
     }

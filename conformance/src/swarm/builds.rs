@@ -8,7 +8,7 @@ use super::episode::What;
 use super::hosts::HostSettings;
 use super::random::choose;
 use super::trial::Trial;
-use crate::sim::{Seeds, TrialStream, chance};
+use crate::sim::{Seeds, TrialStream, chance, pick};
 
 /// One capability of each optional feature.
 const FEATURES: [Capability; 4] = [
@@ -26,14 +26,20 @@ pub(super) fn draw(trial: &Trial, hosts: &mut [HostSettings]) {
     let rng = &mut Seeds::new(trial.seed).trial_rng(TrialStream::Builds);
     let reduced = *choose(rng, &[0.0, 0.0, 0.0, 0.0, 0.3, 0.9]);
     // A host without the map skips its writes, so the busiest writers keep theirs.
-    let mut hosts: Vec<_> = hosts.iter_mut().enumerate().collect();
-    hosts.sort_by_key(|(host, _)| Reverse(writes_of(trial, *host)));
-    for (_, own) in hosts.into_iter().skip(MIN_FULL_HOSTS) {
+    let mut ranked: Vec<_> = hosts.iter_mut().enumerate().collect();
+    ranked.sort_by_key(|(host, _)| Reverse(writes_of(trial, *host)));
+    for (_, own) in ranked.into_iter().skip(MIN_FULL_HOSTS) {
         if chance(rng, reduced) {
             let share = *choose(rng, &[1.0, 1.0, 0.5]);
             own.omitted
                 .extend(FEATURES.into_iter().filter(|_| chance(rng, share)));
         }
+    }
+    // One host advertises the previous release, which closes the gate of rule M29f while it is known.
+    if chance(rng, 0.15)
+        && let Some(own) = hosts.get_mut(pick(rng, trial.hosts))
+    {
+        own.omitted.push(Capability::ExpiringCounters);
     }
 }
 

@@ -41,7 +41,7 @@ use super::random::{choose, within};
 use super::topologies::Layout;
 use super::trial::Trial;
 use super::{
-    builds, capacity, clocks, disks, documents, faults, hosts, impairments, links, load,
+    builds, capacity, clocks, counters, disks, documents, faults, hosts, impairments, links, load,
     member_state, messages, networks, queries, restarts, settings, shared_map,
 };
 use crate::sim::network::{Delay, Effect, Fault, Scope};
@@ -133,6 +133,7 @@ fn draw_episodes(seed: u64, layout: Option<&Layout>) -> Trial {
     messages::draw(seed, &mut episodes, hosts, ends);
     documents::draw(seed, &config, &mut episodes, (hosts, ends));
     member_state::draw(seed, &config, &mut episodes, (hosts, ends));
+    counters::draw(seed, &config, &mut episodes, (hosts, ends));
     episodes.sort_by_key(|episode| (episode.begins, episode.number));
     Trial {
         places,

@@ -62,8 +62,7 @@ pub enum What {
     Lie(HostId, ForgedMessage, u64),
     /// A node is asked to forget another, which succeeds if that one is down or has left.
     Forget(HostId, HostId),
-    /// A node writes to the shared map: [`Command::Put`], [`Command::Delete`] or
-    /// [`Command::Resolve`].
+    /// A node writes to the shared map: a put, an increment, a delete or a resolution.
     Map(HostId, Command),
     /// A node writes a revision of a document.
     Revision(HostId, Revision),

@@ -15,6 +15,7 @@
 mod builds;
 mod capacity;
 mod clocks;
+mod counters;
 mod disks;
 mod display;
 pub(crate) mod documents;

@@ -110,6 +110,10 @@ pub(super) fn describe(command: &Command) -> String {
                 start(value)
             )
         }
+        Command::Add { key, by } => format!("adds {by} to {key}"),
+        Command::AddWithTtl {
+            key, by, lifetime, ..
+        } => format!("adds {by} to {key}, for {lifetime:?}"),
         Command::Delete { key } => format!("deletes {key} from the map"),
         Command::Resolve { key, value } => {
             let value = value.as_ref().map_or_else(|| "nothing".to_owned(), start);

@@ -1,11 +1,15 @@
-//! Increments of counters, by all nodes.
+//! Increments of counters by all nodes, with deletes and TTLs.
 //!
 //! An increment has no payload, so its amount is derived from its number. Lost and repeated
 //! increments then practically never cancel out.
 //!
 //! - An increment raises the total on its node by its amount.
-//! - The total that a process sees never falls, and never exceeds the sum of all increments.
-//! - Once the increments pause, all nodes hold that sum.
+//! - The total that a process sees never exceeds the sum of all increments. It falls only if the
+//!   counter is deleted or expires.
+//! - Once the increments pause, all nodes hold that sum, less the totals that deletes have seen.
+//!   Counters that expire end at zero.
+
+use core::time::Duration;
 
 use gossip_core::{Command, Event, Key, Value};
 
@@ -14,9 +18,27 @@ use super::cluster::Cluster;
 use super::host::{Host, PerHost};
 use super::payload::{Purpose, derive, index_of, key};
 
+/// The TTL of the counters that expire.
+const TTL: Duration = Duration::from_secs(5);
+
+/// Of 256 operations on the host that deletes a counter, this many are deletes.
+const DELETE_ODDS: u8 = 32;
+
+/// What ends the increments of a counter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Ending {
+    Never,
+    /// One host deletes it now and then, so no two deletes see the same increment.
+    Deletes(Host),
+    Expiry,
+}
+
 #[derive(Debug)]
 struct Counter {
     key: Key,
+    ending: Ending,
+    /// The sum of the totals that its deletes have seen.
+    deleted: i64,
     /// The sum of all accepted increments.
     sum: i64,
     /// The last total that each host's current process has reported.
@@ -34,18 +56,26 @@ pub(super) struct Increments {
     /// One for each value of a byte.
     counters: Vec<Counter>,
     changes: u64,
+    deletes: u64,
 }
 
 impl Increments {
     pub(super) fn new() -> Self {
         let counters = (0..=u8::MAX).map(|index| Counter {
             key: key(index.into()),
+            ending: match index % 8 {
+                0 | 1 => Ending::Deletes(Host::of(index.into())),
+                2 => Ending::Expiry,
+                _ => Ending::Never,
+            },
+            deleted: 0,
             sum: 0,
             seen: PerHost::default(),
         });
         Self {
             counters: counters.collect(),
             changes: 0,
+            deletes: 0,
         }
     }
 }
@@ -53,18 +83,33 @@ impl Increments {
 impl Checker for Increments {
     fn issue(&mut self, cluster: &mut Cluster, number: u64) -> bool {
         let host = Host::of(number);
-        let [index, a, b, c, ..] = derive(number, Purpose::Amount).to_le_bytes();
+        let [index, a, b, c, draw, ..] = derive(number, Purpose::Amount).to_le_bytes();
         let by = 1 + i64::from(u32::from_le_bytes([a, b, c, 0]));
         let Some(counter) = self.counters.get_mut(usize::from(index)) else {
             return false;
         };
-        let expected = counter.read(cluster, host).map(|before| before + by);
+        let before = counter.read(cluster, host).unwrap_or(0);
         let key = counter.key.clone();
-        if !cluster.offer(host, Command::Add { key, by }) {
+        if counter.ending == Ending::Deletes(host) && draw < DELETE_ODDS {
+            let is_accepted = cluster.offer(host, Command::Delete { key });
+            if is_accepted {
+                counter.deleted += before;
+                self.deletes += 1;
+            }
+            return is_accepted;
+        }
+        let command = match counter.ending {
+            Ending::Expiry => Command::add_with_ttl(key, by, TTL),
+            Ending::Never | Ending::Deletes(_) => Command::Add { key, by },
+        };
+        if !cluster.offer(host, command) {
             return false;
         }
         counter.sum += by;
-        if counter.read(cluster, host) != expected {
+        let after = counter.read(cluster, host).unwrap_or(0);
+        // The increment may be the first after its own subtotal has expired.
+        let is_new_window = counter.ending == Ending::Expiry && (by..before + by).contains(&after);
+        if after != before + by && !is_new_window {
             let what = "a node did not read its own increment";
             cluster.report(what, format_args!("increment {number} at {host:?}"));
         }
@@ -77,14 +122,14 @@ impl Checker for Increments {
         };
         self.changes += 1;
         let counter = index_of(&key).and_then(|index| self.counters.get_mut(index));
-        let (Some(counter), Some(total)) = (counter, new.as_ref().and_then(Value::as_counter))
-        else {
+        let total = new.as_ref().map_or(Some(0), Value::as_counter);
+        let (Some(counter), Some(total)) = (counter, total) else {
             let what = "a key is not a known counter";
             return cluster.report(what, format_args!("{key} at {host:?}"));
         };
         let (seen, sum) = (counter.seen[host], counter.sum);
         let details = format_args!("{key} at {host:?} went from {seen} to {total}, of {sum}");
-        if total < seen {
+        if total < seen && counter.ending == Ending::Never {
             cluster.report("a total fell", details);
         }
         if total > sum {
@@ -102,12 +147,16 @@ impl Checker for Increments {
     fn outstanding(&self, cluster: &Cluster) -> Option<String> {
         self.counters.iter().find_map(|counter| {
             let read = Host::ALL.map(|host| counter.read(cluster, host));
-            let Counter { key, sum, .. } = counter;
-            (read != [Some(*sum); 3]).then(|| format!("{key} reads {read:?} instead of {sum}"))
+            let left = match counter.ending {
+                Ending::Expiry => 0,
+                Ending::Never | Ending::Deletes(_) => counter.sum - counter.deleted,
+            };
+            let key = &counter.key;
+            (read != [Some(left); 3]).then(|| format!("{key} reads {read:?} instead of {left}"))
         })
     }
 
     fn counts(&self) -> Vec<(&'static str, u64)> {
-        vec![("changes", self.changes)]
+        vec![("changes", self.changes), ("deletes", self.deletes)]
     }
 }

@@ -106,7 +106,7 @@ proptest! {
 
 #[test]
 #[ignore = "long"]
-fn a_counter_takes_at_most_sixty_bytes_per_writer() {
+fn a_counter_takes_at_most_seventy_bytes_per_writer() {
     let mut cluster = Cluster::of(20).form();
     for number in 0..20 {
         for _ in 0..50 {
@@ -116,7 +116,7 @@ fn a_counter_takes_at_most_sixty_bytes_per_writer() {
     cluster.pass(10 * SECOND);
     assert_all_count(&cluster, 1_000_000);
     let bytes = cluster.node(7).map().bytes();
-    assert!(bytes <= 20 * 60, "{bytes}");
+    assert!(bytes <= 20 * 70, "{bytes}");
 }
 
 /// Two partitioned nodes with fast clocks add to a counter. Each addition counts once, before and
@@ -233,7 +233,7 @@ fn a_delta_reports_the_counter_total_once() {
 }
 
 #[test]
-fn the_expiry_of_an_older_subtotal_changes_the_counter_total() {
+fn a_counter_expires_with_its_start_value() {
     let mut cluster = Cluster::of(2).form();
     let subtotal = Command::Put {
         key: key("hits"),
@@ -246,7 +246,7 @@ fn the_expiry_of_an_older_subtotal_changes_the_counter_total() {
     add(&mut cluster, 1, 5);
     cluster.pass(10 * SECOND);
     for number in 0..2 {
-        assert_eq!(changes(&cluster, number), [">7", "7>12", "12>5"]);
+        assert_eq!(changes(&cluster, number), [">7", "7>12", "12>"]);
     }
 }
 

@@ -24,6 +24,7 @@ mod clocks;
 mod completeness;
 mod coordinates;
 mod corpora;
+mod counter_resets;
 mod counters;
 mod datacenters;
 mod declared_limit;

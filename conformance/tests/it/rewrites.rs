@@ -53,9 +53,10 @@ fn put(map: &mut Map, name: &str) {
 }
 
 fn add(map: &mut Map, name: &str, by: i64) {
-    let subtotal = (map.own_count(name.as_bytes()) + by).to_string();
-    let put = Put::value(subtotal.as_bytes(), Policy::Merge);
-    map.put_beside(Stamp::at(now()), &key(name), put);
+    let increment = gossip_core::replica::Increment { by, lifetime: None };
+    let planned = map.plan_addition(Stamp::at(now()), &key(name), increment);
+    map.add(Stamp::at(now()), &key(name), planned.unwrap())
+        .unwrap();
 }
 
 /// Merges a delta, but does not start the rewrite that it calls for.

@@ -200,14 +200,39 @@ pub enum Command {
     /// even across a partition. `Node::count` reads the total, and owned values and events hold it
     /// too: see [`Value::as_counter`].
     ///
-    /// Each contributing process keeps its own subtotal under the key, about 50 bytes. Those of
-    /// departed processes are folded into one. [`Command::Delete`] resets the counter, but an
-    /// increment concurrent with the delete restores that process's whole subtotal.
+    /// Each contributing process keeps its own subtotal under the key, about 70 bytes. Those of
+    /// departed processes are folded into one. [`Command::Delete`] removes the increments that this
+    /// node has seen, and no others. An increment keeps the counter's expiry.
     Add {
         /// The key.
         key: Key,
         /// The amount to add; negative to subtract.
         by: i64,
+    },
+    /// Like [`Command::Add`], but a counter that this increment creates expires after a TTL. Later
+    /// increments do not extend it, so the counter covers a fixed window. Construct it with
+    /// [`Command::add_with_ttl`].
+    ///
+    /// Nodes that create the counter concurrently each start their own TTL, so the total falls in
+    /// steps. It fails with [`CommandError::CounterNeverExpires`] for a counter without a TTL.
+    #[non_exhaustive]
+    AddWithTtl {
+        /// The key.
+        key: Key,
+        /// The amount to add; negative to subtract.
+        by: i64,
+        /// The TTL of a new counter.
+        #[cfg_attr(feature = "serde", serde(rename = "lifetime_s", with = "seconds"))]
+        lifetime: Duration,
+    },
+    /// Removes from a counter the increments that an export has seen, now and whenever they
+    /// arrive. An import does that before it adds the exported total.
+    #[doc(hidden)]
+    ImportReceipts {
+        /// The key.
+        key: Key,
+        /// The result of `Node::counter_receipts`.
+        receipts: Vec<u8>,
     },
     /// Deletes a key of the shared map. Only the values that this node has seen are deleted. If it
     /// has seen none, nothing happens, even if other nodes have the key; `delete` on an adapter's
@@ -394,6 +419,25 @@ impl Command {
         }
     }
 
+    /// A [`Command::AddWithTtl`].
+    #[must_use]
+    pub const fn add_with_ttl(key: Key, by: i64, ttl: Duration) -> Self {
+        Self::AddWithTtl {
+            key,
+            by,
+            lifetime: ttl,
+        }
+    }
+
+    /// The TTL of an increment.
+    #[cfg(feature = "map")]
+    pub(crate) const fn counter_ttl(&self) -> Option<Duration> {
+        match self {
+            Self::AddWithTtl { lifetime, .. } => Some(*lifetime),
+            _ => None,
+        }
+    }
+
     /// A [`Command::Put`] with last-write-wins and no TTL.
     #[must_use]
     pub const fn put(key: Key, value: Value) -> Self {
@@ -501,6 +545,12 @@ pub enum CommandError {
     /// The map key holds a value that is not a counter.
     #[error("this key is not a counter: delete it first, or use another key")]
     NoCounter,
+    /// An increment has a TTL, but its counter was created without one.
+    #[error("this counter has no TTL: delete it first, or use another key")]
+    CounterNeverExpires,
+    /// The receipts of an imported counter are not those of an export.
+    #[error("the receipts of this counter are damaged: export it again, or remove the field")]
+    InvalidReceipts,
     /// This node is leaving, has left, or has lost its name to another node.
     #[error("this node has left the cluster: start a new one")]
     Left,

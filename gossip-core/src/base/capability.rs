@@ -11,7 +11,7 @@ use super::fingerprint::CHECKS_LOGS;
 ///
 /// Every member advertises its capabilities. A command that needs one fails with
 /// [`CommandError::MissingCapability`](crate::CommandError::MissingCapability) while a member that
-/// it concerns lacks it. All but [`Protocol`](Self::Protocol) depend on a cargo feature.
+/// it concerns lacks it. Each depends on a cargo feature, or on the release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(
     feature = "serde",
@@ -30,6 +30,9 @@ pub enum Capability {
     BroadcastChannel,
     /// The member runs release 0.10.0 or later. Nodes refuse to work with an older one.
     Protocol,
+    /// The member's counters can expire, and their deletes are exact. Release 0.11.0 lacks that. A
+    /// member without a map does not need it.
+    ExpiringCounters,
 }
 
 /// The protocol level of this release. Raise it with each change that a peer must know about. The
@@ -72,10 +75,15 @@ fn has_bit(set: &[u8], index: usize, bit: u8) -> bool {
     set.get(index).is_some_and(|byte| byte & bit != 0)
 }
 
+/// The protocol level in an advertised set.
+fn level(set: &[u8]) -> u8 {
+    set.get(2).copied().unwrap_or(0)
+}
+
 /// Whether a member with this advertised set follows rule Q7a. Release 0.11.0 does not.
 #[cfg(feature = "queries")]
 pub(crate) fn has_exact_queries(set: &[u8]) -> bool {
-    set.get(2).is_some_and(|level| *level >= 1)
+    level(set) >= 1
 }
 
 /// Whether a member with this advertised set takes part in compression (rule W12a).
@@ -125,6 +133,7 @@ impl Capability {
         Self::Map,
         Self::BroadcastChannel,
         Self::Protocol,
+        Self::ExpiringCounters,
     ];
 
     /// Whether this build supports it.
@@ -134,7 +143,7 @@ impl Capability {
             Self::QueryRefusals => cfg!(feature = "queries"),
             Self::Map => cfg!(feature = "map"),
             Self::BroadcastChannel => cfg!(feature = "broadcast-channel"),
-            Self::Protocol => true,
+            Self::Protocol | Self::ExpiringCounters => true,
         }
     }
 
@@ -147,6 +156,7 @@ impl Capability {
             Self::BroadcastChannel => has_bit(set, 0, CHANNEL_BIT),
             // Without a level, the release of a member that has no map does not show.
             Self::Protocol => has_bit(set, 1, SUPPORTED_BIT) || declares_no_map(set),
+            Self::ExpiringCounters => level(set) >= 1 || !has_bit(set, 0, MAP_BIT),
         }
     }
 
@@ -161,6 +171,7 @@ impl Capability {
                 "build it with the `broadcast-channel` feature, or send fewer broadcasts"
             }
             Self::Protocol => "upgrade it to 0.11.0 first",
+            Self::ExpiringCounters => "upgrade it, or forget it if it is gone",
         }
     }
 
@@ -184,10 +195,12 @@ impl Capability {
         if has(Self::Map) && CHECKS_LOGS {
             second |= CHECKS_BIT;
         }
-        if has(Self::Protocol) {
-            [first, second, PROTOCOL_LEVEL]
-        } else {
+        if !has(Self::Protocol) {
             [first, second & !SUPPORTED_BIT, 0]
+        } else if !has(Self::ExpiringCounters) {
+            [first, second, 0]
+        } else {
+            [first, second, PROTOCOL_LEVEL]
         }
     }
 
@@ -205,6 +218,7 @@ impl fmt::Display for Capability {
             Self::Map => "the shared map",
             Self::BroadcastChannel => "the broadcast channel",
             Self::Protocol => "the protocol of 0.10.0 and later",
+            Self::ExpiringCounters => "expiring counters",
         })
     }
 }
@@ -223,7 +237,12 @@ pub struct MemberName {
 }
 
 impl MemberName {
-    #[cfg(any(test, feature = "messages", feature = "broadcast-channel"))]
+    #[cfg(any(
+        test,
+        feature = "map",
+        feature = "messages",
+        feature = "broadcast-channel"
+    ))]
     pub(crate) fn new(name: &str) -> Self {
         let mut ends = (0..=MEMBER_NAME_BYTES).rev();
         let kept = ends.find_map(|end| name.get(..end)).unwrap_or_default();
@@ -293,7 +312,7 @@ mod tests {
     fn the_flags_are_those_that_0_11_0_expects() {
         let checks = if CHECKS_LOGS { CHECKS_BIT } else { 0 };
         assert_eq!(Capability::set_of(|_| true), [0xff, 0x1d | checks, 1]);
-        let device = Capability::set_of(|it| it == Capability::Protocol);
+        let device = Capability::set_of(|it| it >= Capability::Protocol);
         assert_eq!(device, [0x20, 0, 1]);
     }
 

@@ -273,6 +273,18 @@ impl<'a> Counter<'a> {
         Ok(self.host.command(Command::Add { key, by })?)
     }
 
+    /// Adds to the counter. If that creates it, it expires after `ttl`, and later increments do not
+    /// extend that. See [`Command::AddWithTtl`].
+    ///
+    /// # Errors
+    /// [`WriteError`] if the counter's key is invalid, or the node rejects the write. It does so
+    /// if the counter exists without a TTL.
+    #[doc(alias = "rate_limit", alias = "expire")]
+    pub fn increment_with_ttl(&self, by: i64, ttl: Duration) -> Result<(), WriteError> {
+        let key = self.key.clone()?;
+        Ok(self.host.command(Command::add_with_ttl(key, by, ttl))?)
+    }
+
     /// The total in this node's view. 0 if nothing was added, or if the key is not a counter.
     #[must_use]
     #[doc(alias = "count", alias = "value")]

@@ -229,6 +229,8 @@ impl State {
             command,
             Command::Put { .. }
                 | Command::Add { .. }
+                | Command::AddWithTtl { .. }
+                | Command::ImportReceipts { .. }
                 | Command::Delete { .. }
                 | Command::Batch { .. }
                 | Command::UpdateState { .. }

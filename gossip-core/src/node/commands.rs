@@ -48,7 +48,9 @@ impl Node {
     fn check_map_sizes(&self, command: &Command) -> Result<(), CommandError> {
         let (key, value) = match command {
             Command::Put { key, value, .. } => (key, Some(value)),
-            Command::Add { key, .. } => (key, None),
+            Command::Add { key, .. }
+            | Command::AddWithTtl { key, .. }
+            | Command::ImportReceipts { key, .. } => (key, None),
             Command::Resolve {
                 key,
                 value: Some(value),
@@ -94,8 +96,19 @@ impl Node {
             }
             #[cfg(feature = "map")]
             Command::Add { key, by } => {
-                self.shared_map.add(env, members, clocks, effects, &key, by)
+                self.shared_map
+                    .add(env, members, clocks, effects, &key, (by, None))
             }
+            #[cfg(feature = "map")]
+            Command::AddWithTtl { key, by, lifetime } => {
+                let increment = (by, Some(lifetime));
+                self.shared_map
+                    .add(env, members, clocks, effects, &key, increment)
+            }
+            #[cfg(feature = "map")]
+            Command::ImportReceipts { key, receipts } => self
+                .shared_map
+                .import_receipts(env, members, clocks, effects, &key, &receipts),
             #[cfg(feature = "map")]
             Command::Delete { key } => self.shared_map.delete(env, members, clocks, effects, &key),
             #[cfg(feature = "map")]
@@ -125,6 +138,8 @@ impl Node {
             | Command::MarkSynced
             | Command::UpdateState { .. }
             | Command::Add { .. }
+            | Command::AddWithTtl { .. }
+            | Command::ImportReceipts { .. }
             | Command::Delete { .. }
             | Command::Resolve { .. }
             | Command::Batch { .. }

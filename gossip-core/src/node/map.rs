@@ -43,6 +43,30 @@ impl Node {
             .forecast(&self.env, &self.members, stamp, forecast, command)
     }
 
+    /// What an export of a counter needs beside its total, so that a restore counts each increment
+    /// once. See [`Command::ImportReceipts`]. Empty if there is nothing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn counter_receipts(&self, key: &Key) -> alloc::vec::Vec<u8> {
+        self.shared_map
+            .counter_receipts(&self.env, &self.members, key)
+    }
+
+    /// Whether [`Command::ImportReceipts`] would write anything.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lacks_counter_receipts(&self, key: &Key, receipts: &[u8]) -> bool {
+        self.shared_map
+            .lacks_receipts(&self.env, &self.members, key, receipts)
+    }
+
+    /// Whether these bytes can be a result of [`Node::counter_receipts`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn are_counter_receipts(bytes: &[u8]) -> bool {
+        crate::model::replica::are_receipts(bytes)
+    }
+
     /// Passes a datagram to the map, if its sender is authorised.
     pub(super) fn on_map_message(
         &mut self,

@@ -294,6 +294,11 @@ fn commands() -> Vec<Command> {
             key: key.clone(),
             by: -3,
         },
+        Command::add_with_ttl(key.clone(), 1, Duration::from_secs(60)),
+        Command::ImportReceipts {
+            key: key.clone(),
+            receipts: [1].into(),
+        },
         Command::Delete { key: key.clone() },
         Command::batch(
             crate::AtomicBatch::new()

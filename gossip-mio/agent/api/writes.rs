@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::lifecycle::Seconds;
 use crate::base::entry::{JsonKey, JsonValue, WriteError};
 
-/// The TTL of a put, which has two names.
+/// The TTL of a write, which has two names.
 fn ttl(
     lifetime_s: Option<Seconds>,
     ttl_s: Option<Seconds>,
@@ -158,13 +158,19 @@ impl TryFrom<Resolve> for Command {
 pub(crate) struct Add {
     key: JsonKey,
     by: i64,
+    lifetime_s: Option<Seconds>,
+    ttl_s: Option<Seconds>,
 }
 
 impl TryFrom<Add> for Command {
     type Error = WriteError;
 
-    fn try_from(Add { key, by }: Add) -> Result<Self, WriteError> {
-        Ok(Self::Add { key: key.0?, by })
+    fn try_from(add: Add) -> Result<Self, WriteError> {
+        let (key, by) = (add.key.0?, add.by);
+        Ok(match ttl(add.lifetime_s, add.ttl_s)? {
+            Some(ttl) => Self::add_with_ttl(key, by, ttl),
+            None => Self::Add { key, by },
+        })
     }
 }
 

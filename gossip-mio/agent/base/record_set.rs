@@ -15,7 +15,7 @@ use super::records::{BadLine, Expiry, IfCut, Record, RecordReader};
 const WRITE_FIXED_BYTES: usize = 13;
 
 /// More than the size of any encoded [`Header`].
-const MAX_HEADER_BYTES: usize = 64;
+const MAX_HEADER_BYTES: usize = 80;
 
 /// The hash tables over which the keys are spread. A table is copied when it grows, so a single one
 /// would need twice its final size.
@@ -39,11 +39,12 @@ pub(crate) enum ReadError {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position(u32);
 
-/// The fields of a record besides the bytes of its key and value.
+/// The fields of a record besides the bytes of its key, value and receipts.
 #[derive(Serialize, Deserialize)]
 struct Header {
     line: usize,
     value_bytes: usize,
+    receipt_bytes: usize,
     policy: Policy,
     counter: Option<i64>,
     expiry: Expiry,
@@ -82,7 +83,7 @@ impl RecordSet {
             let (line, key) = (record.line, record.key.as_str().as_bytes());
             let bad = |sentence| BadLine { line, sentence };
             let bytes = key.len() + record.value.len() + WRITE_FIXED_BYTES;
-            total += bytes;
+            total += bytes + record.receipts.len();
             if !record.is_sibling && !record.expiry.has_passed() {
                 live += bytes;
             }
@@ -139,6 +140,7 @@ impl RecordSet {
         let header = Header {
             line: record.line,
             value_bytes: record.value.len(),
+            receipt_bytes: record.receipts.len(),
             policy: record.policy,
             counter: record.counter,
             expiry: record.expiry,
@@ -148,7 +150,13 @@ impl RecordSet {
         let header = &*postcard::to_slice(&header, &mut buffer).ok()?;
         let key = record.key.as_str().as_bytes();
         let key_bytes = u16::try_from(key.len()).ok()?.to_le_bytes();
-        let parts = [key_bytes.as_slice(), key, header, record.value.as_bytes()];
+        let parts = [
+            key_bytes.as_slice(),
+            key,
+            header,
+            record.value.as_bytes(),
+            &record.receipts,
+        ];
         let start = self.packed.push(&parts).ok()?;
         u32::try_from(start).ok().map(Position)
     }
@@ -165,7 +173,9 @@ impl RecordSet {
         let (key, after_key) = self.split_key(at)?;
         let (header, rest) = postcard::take_from_bytes::<Header>(after_key).ok()?;
         let (value, rest) = rest.split_at_checked(header.value_bytes)?;
+        let (receipts, rest) = rest.split_at_checked(header.receipt_bytes)?;
         let record = Record {
+            receipts: receipts.to_vec(),
             line: header.line,
             key: Key::new(std::str::from_utf8(key).ok()?).ok()?,
             value: Value::new(value).ok()?,

@@ -4,6 +4,7 @@ use std::fmt::{self, Display, Formatter};
 use std::io::{BufRead, Read};
 use std::time::{Duration, SystemTime};
 
+use data_encoding::BASE64;
 use gossip_mio::gossip_core::map::Reading;
 use gossip_mio::gossip_core::{Key, Node, Policy, UnixTime, Value};
 use serde::de::IgnoredAny;
@@ -54,6 +55,9 @@ pub(crate) struct RecordLine {
     pub(crate) ttl_s: Option<f64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) sibling: bool,
+    /// What a counter's total consists of, in base64.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) receipts: String,
 }
 
 /// One line, as it is read. Its key and value may be invalid.
@@ -66,6 +70,8 @@ struct InputLine {
     policy: Option<Policy>,
     expires_ms: Option<u64>,
     ttl_s: Option<f64>,
+    #[serde(default)]
+    receipts: String,
     #[serde(default)]
     sibling: bool,
     #[serde(default)]
@@ -100,6 +106,7 @@ pub(crate) fn export_lines(
     let total = newest.total;
     if total.is_some_and(|total| newest.to_value().as_bytes() == total.to_string().as_bytes()) {
         (first.counter, first.value, first.policy) = (total, None, None);
+        first.receipts = BASE64.encode(&node.counter_receipts(&key));
     }
     let mut older = Vec::new();
     for other in node.siblings(&key) {
@@ -149,6 +156,8 @@ pub(crate) struct Record {
     pub(crate) value: Value,
     pub(crate) policy: Policy,
     pub(crate) counter: Option<i64>,
+    /// The receipts of a counter, if its export has them.
+    pub(crate) receipts: Vec<u8>,
     pub(crate) expiry: Expiry,
     /// Whether this is an older concurrent value of a key on an earlier line.
     pub(crate) is_sibling: bool,
@@ -387,13 +396,14 @@ fn explain_field(name: &str) -> String {
         "policy" => "the policy is unknown: use last_write_wins, keep_siblings or merge".into(),
         "expires_ms" => "expires_ms is invalid: use Unix milliseconds without quotes".into(),
         "ttl_s" => "ttl_s is invalid: use a number of seconds without quotes".into(),
+        "receipts" => "the receipts are damaged: export again, or remove the field".into(),
         "sibling" | "incomplete" => format!("{name} is invalid: use true or false without quotes"),
         _ => {
             let name: String = name.chars().take(MAX_NAME_CHARS).collect();
             // A colon and a space would end the problem, and start the remedy.
             let name = name.replace(": ", ", ");
             format!(
-                "unknown field {name:?}: use key, value, counter, policy, expires_ms, ttl_s or sibling"
+                "unknown field {name:?}: use key, value, counter, policy, expires_ms, ttl_s, receipts or sibling"
             )
         }
     }
@@ -415,6 +425,7 @@ impl From<Record> for RecordLine {
             expires_ms,
             ttl_s,
             sibling: record.is_sibling,
+            receipts: BASE64.encode(&record.receipts),
         }
     }
 }
@@ -454,7 +465,13 @@ impl InputLine {
                 return Err("the line has both expires_ms and ttl_s: remove one".into());
             }
         };
+        if self.counter.is_none() && !self.receipts.is_empty() {
+            return Err("only a counter has receipts: remove them".into());
+        }
+        let receipts = BASE64.decode(self.receipts.as_bytes()).ok();
+        let receipts = receipts.filter(|it| Node::are_counter_receipts(it));
         Ok(Record {
+            receipts: receipts.ok_or_else(|| explain_field("receipts"))?,
             line,
             key,
             value,

@@ -116,11 +116,12 @@ impl Import {
             true => "/v1/import/check",
             false => "/v1/import?progress",
         };
-        let has_counters = records.iter().any(|(_, record)| record.counter.is_some());
+        let has_bare_counters =
+            (records.iter()).any(|(_, it)| it.counter.is_some() && it.receipts.is_empty());
         let answer = link.upload(target, move |out| send(&records, out))?;
         let result = await_result(&link, answer)?;
-        if has_counters && result.written > 0 {
-            let sentence = "an imported counter is counted twice if an absent member returns with its old subtotals: after restoring a lost cluster, delete the old state directories";
+        if has_bare_counters && result.written > 0 {
+            let sentence = "a counter without receipts is counted twice if an absent member returns with its old subtotals: after restoring a lost cluster, delete the old state directories";
             print_diagnostic("warning", sentence);
         }
         self.summarise(&result)

@@ -11,6 +11,7 @@ use super::input::read_value;
 use super::link::Link;
 use super::options::{ClientOptions, SyncOptions};
 use super::print::count;
+use crate::api::Empty;
 use crate::api::data::{DeletePrefix, Deletion};
 use crate::base::failure::Failure;
 use crate::base::{entry, parse};
@@ -70,6 +71,10 @@ pub(crate) struct Add {
     /// The amount; a negative one subtracts
     #[arg(value_name = "N", allow_negative_numbers = true, value_parser = parse_amount)]
     by: i64,
+
+    /// If this creates the counter, expire it after this time. Later additions do not extend that
+    #[arg(long, value_name = "TIME", value_parser = parse::duration)]
+    ttl: Option<Duration>,
 
     #[command(flatten)]
     client: ClientOptions,
@@ -245,8 +250,12 @@ impl Resolve {
 
 impl Add {
     pub(super) fn run(self) -> Result<(), Failure> {
-        let (key, by) = (self.key, self.by);
-        self.client.command(&Command::Add { key, by })
+        let mut body = serde_json::json!({"key": self.key, "by": self.by});
+        if let (Some(ttl), Some(fields)) = (self.ttl, body.as_object_mut()) {
+            fields.insert("lifetime_s".into(), ttl.as_secs_f64().into());
+        }
+        let answer = self.client.link()?.post_as::<Empty>("/v1/add", &body)?;
+        self.client.confirm(&answer)
     }
 }
 

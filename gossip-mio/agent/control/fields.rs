@@ -104,7 +104,7 @@ fn known_fields(route: &str) -> Option<Vec<&'static str>> {
     let found = posts.find(|one| one.path.strip_prefix("/v1/") == Some(route))?;
     let names = found.input.iter().map(|name| name.trim_matches(['[', ']']));
     let undocumented = match route {
-        "put" => Some("ttl_s"),
+        "put" | "add" => Some("ttl_s"),
         // The serde form of a query has an id, which the agent replaces.
         "query" => Some("id"),
         _ => None,
@@ -113,7 +113,7 @@ fn known_fields(route: &str) -> Option<Vec<&'static str>> {
 }
 
 fn misplaced_ttl(name: &str) -> Refusal {
-    let remedy = "only a put can expire, with the field ttl_s next to its key and value";
+    let remedy = "only put and add take a TTL, as the field ttl_s next to the key";
     Refusal::with_remedy(400, format!("{name} would have no effect"), remedy)
 }
 

@@ -158,16 +158,10 @@ impl Control {
         let (mut written, mut reported) = (0_usize, Instant::now());
         for record in plan.records_to_write() {
             let line = record.line;
-            let Some(command) = self.command_for(&record) else {
+            if record.expiry.has_passed() {
                 continue;
-            };
-            // A total that had to be put becomes a counter with the first addition.
-            let is_total =
-                record.counter.is_some() && matches!(command, Command::Put { lifetime: None, .. });
-            let key = record.key;
-            let addition = is_total.then_some(Command::Add { key, by: 0 });
-            let mut commands = [command].into_iter().chain(addition);
-            let result = commands.try_for_each(|command| self.handle.command(command));
+            }
+            let result = self.write_record(record);
             result.map_err(|error| {
                 let context = format!("the import stopped after {written} of {total} keys");
                 Refusal::from(error).at_line(line).after(&context)
@@ -183,6 +177,31 @@ impl Control {
         }
         self.flush_within(BULK_FLUSH_TIMEOUT)?;
         Ok(plan.result(written))
+    }
+
+    fn write_record(&self, mut record: Record) -> Result<(), CommandError> {
+        let key = record.key.clone();
+        // These come first, because they can lower the total that the difference starts from.
+        let receipts = std::mem::take(&mut record.receipts);
+        if !receipts.is_empty() {
+            let key = key.clone();
+            self.handle
+                .command(Command::ImportReceipts { key, receipts })?;
+        }
+        let Some(command) = self.command_for(&record) else {
+            return Ok(());
+        };
+        let is_total = record.counter.is_some() && matches!(command, Command::Put { .. });
+        self.handle.command(command)?;
+        if !is_total || record.expiry.has_passed() {
+            return Ok(());
+        }
+        // A total that had to be put becomes a counter with the first addition.
+        match self.handle.command(Command::Add { key, by: 0 }) {
+            // It stays a start value with its TTL until the cluster is upgraded.
+            Err(CommandError::MissingCapability { .. }) => Ok(()),
+            result => result,
+        }
     }
 
     /// The command that writes a record, or `None` if the record has expired.
@@ -241,7 +260,10 @@ fn effect_of(
     let held = current.and_then(|newest| export_lines(node, key.as_str(), &newest));
     let held = held.unwrap_or_default();
     let is_imported = |held: &RecordLine| lines.clone().any(|line| is_same_line(&line, held));
-    if held.iter().any(|held| is_same_line(record, held)) && held.iter().all(is_imported) {
+    let is_same =
+        held.iter().any(|held| is_same_line(record, held)) && held.iter().all(is_imported);
+    // An equal total may consist of other increments.
+    if is_same && !node.lacks_counter_receipts(key, &record.receipts) {
         return Ok(Effect::Unchanged { values: held.len() });
     }
     let siblings = node.siblings(key);

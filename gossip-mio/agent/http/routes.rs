@@ -205,7 +205,7 @@ pub(crate) const ROUTES: &[Route] = &[
     get("/readyz", &["[max_down]", "[unsettled]", "[verbose]"], "200 once joined and synced, else 503").returning("probe").open(),
     post("/v1/put", &["key", "value", "[policy]", "[lifetime_s]"], "Write a map key").taking(Body::Value).storing().waiting_for_disk(),
     post("/v1/raw/KEY", &[], "Write the body as a map value; takes ?ttl and ?policy").taking(Body::Raw).waiting_for_disk(),
-    post("/v1/add", &["key", "by"], "Add to a counter").storing().waiting_for_disk(),
+    post("/v1/add", &["key", "by", "[lifetime_s]"], "Add to a counter; a new one expires after lifetime_s").storing().waiting_for_disk(),
     post("/v1/batch", &["operations"], "Write and delete several map keys atomically").taking(Body::Batch).storing().waiting_for_disk().needing(Needs::MapForDeletes),
     post("/v1/import", &[], "Write the JSON Lines in the body; takes ?progress and ?allow_incomplete").returning("import").taking(Body::Import).storing().needing(Needs::Map),
     post("/v1/import/check", &[], "Check an import without writing; takes ?allow_incomplete").returning("import").taking(Body::Import).needing(Needs::Map),

@@ -150,7 +150,7 @@ fn a_ttl_that_cannot_be_honoured_is_refused() {
             assert_refused(route, &format!(r#"{{"operations":[{put}]}}"#));
         }
     }
-    for route in ["add", "resolve", "set", "batch", "update_state"] {
+    for route in ["resolve", "set", "batch", "update_state"] {
         assert_refused(
             route,
             r#"{"key":"k","value":"v","by":1,"operations":[],"ttl_s":30}"#,

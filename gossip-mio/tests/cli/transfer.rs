@@ -23,6 +23,10 @@ fn exported(agent: &Agent) -> Vec<Value> {
     run(agent, "export").lines().map(parse).collect()
 }
 
+fn take_receipts(line: &mut Value) -> Value {
+    line.as_object_mut().unwrap().remove("receipts").unwrap()
+}
+
 /// The export as `jq -c` prints it.
 fn compact_export(agent: &Agent) -> String {
     exported(agent)
@@ -46,6 +50,7 @@ fn an_import_reproduces_an_export_and_repeats_without_effect() {
     run(&a, "put number 7");
     let mut original = exported(&a);
     original.iter().for_each(|line| check("record", line));
+    assert!(take_receipts(&mut original[1]).is_string());
     assert_eq!(original[1], json!({ "key": "hits", "counter": 42 }));
     assert_eq!(original.remove(5)["sibling"], true);
 
@@ -55,12 +60,13 @@ fn an_import_reproduces_an_export_and_repeats_without_effect() {
     let first = copy.cli(&["import", file.path()]);
     assert_eq!(succeeded(&first), "imported 6 keys\n");
     assert!(stderr(&first).contains("skipped 1 older sibling"));
-    assert!(stderr(&first).contains("counter is counted twice"));
+    assert!(!stderr(&first).contains("counted twice"));
     let second = copy.json(&["import", file.path()]);
     check("import", &second);
     assert!(second["unchanged"].as_u64() >= Some(5), "{second}");
 
     let mut copied = exported(&copy);
+    take_receipts(&mut copied[1]);
     let expiry = |lines: &mut [Value]| lines[2]["expires_ms"].take().as_u64().unwrap();
     assert!(expiry(&mut copied).abs_diff(expiry(&mut original)) < 60_000);
     assert_eq!(copied, original);
@@ -87,9 +93,41 @@ fn counters_reach_any_total_and_expired_keys_are_skipped() {
     );
     let lines = exported(&a);
     assert_eq!(lines[1]["value"], "007");
-    // A subtotal never expires, so this total becomes a merged value.
-    assert!(lines[2]["value"] == "3" && lines[2]["policy"] == "merge");
+    assert_eq!(lines[2]["counter"], 3);
     assert!(lines[2]["expires_ms"].is_u64());
+}
+
+#[test]
+fn an_equal_total_of_other_increments_gets_the_receipts_of_the_export() {
+    let (old, new) = (ready("old", &[]), ready("new", &[]));
+    run(&old, "add hits 1000");
+    run(&new, "add hits 1000");
+    let export = run(&old, "export");
+    assert_eq!(succeeded(&import(&new, &export)), "imported 1 key\n");
+    assert_eq!(run(&new, "get hits"), "1000\n");
+    assert!(succeeded(&import(&new, &export)).contains("1 unchanged"));
+
+    let bare = import(&new, r#"{"key":"bare","counter":1}"#);
+    assert!(stderr(&bare).contains("without receipts is counted twice"));
+}
+
+#[test]
+fn an_addition_takes_a_ttl_in_the_cli_and_over_http() {
+    let a = ready("a", &[]);
+    run(&a, "add cli 1 --ttl 1h");
+    for field in ["ttl_s", "lifetime_s"] {
+        let add = json!({ "key": field, "by": 1, field: 3600 });
+        assert_eq!(post(&a, "/v1/add", &add.to_string()).0, 200);
+    }
+    for key in ["cli", "ttl_s", "lifetime_s"] {
+        run(&a, &format!("add {key} 2"));
+        let read = &a.json(&["get", key])[0];
+        assert!(read["value"] == "3" && read["ttl_s"].is_number(), "{read}");
+    }
+    run(&a, "add lasting 1");
+    let refused = a.cli(&["add", "lasting", "1", "--ttl", "1h"]);
+    assert!(!refused.status.success());
+    assert_eq!(run(&a, "get lasting"), "1\n");
 }
 
 #[test]

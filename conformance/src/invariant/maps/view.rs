@@ -6,7 +6,7 @@ use gossip_core::replica::{Origin, ReplicaSummary, Section, Write};
 use gossip_core::{Key, Node, NodeId, Policy, Stamp};
 
 use super::MapViolation;
-use crate::invariant::Violation;
+use crate::invariant::{COUNTER_PREFIX, Violation};
 
 /// One node's map at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,7 +19,8 @@ pub struct MapView {
     pub summary: ReplicaSummary,
     /// The latest version that it has of each writer's log.
     pub frontiers: Vec<(Origin, u64)>,
-    /// Every write that it holds, except those of member state.
+    /// Every write that it holds, except those of member state and of the counters that have
+    /// an invariant of their own.
     pub held: Vec<Held>,
     /// The concurrent values of each key, newest first, sorted by key.
     pub read: Vec<(String, Vec<Vec<u8>>)>,
@@ -84,6 +85,10 @@ impl MapView {
         let map = node.map();
         let read = |(key, _): (&str, _)| {
             let parsed = Key::new(key).ok()?;
+            if key.starts_with(COUNTER_PREFIX) {
+                let total = node.count(&parsed).to_string();
+                return Some((key.to_owned(), vec![total.into_bytes()]));
+            }
             let siblings = node.siblings(&parsed);
             let values = siblings.iter().map(|reading| reading.value.to_vec());
             Some((key.to_owned(), values.collect()))
@@ -99,6 +104,7 @@ impl MapView {
             held: map
                 .held()
                 .filter(|(_, write)| Section::split(write.key).is_none())
+                .filter(|(_, write)| !write.key.starts_with(COUNTER_PREFIX.as_bytes()))
                 .map(|(origin, write)| Held::new(origin, &write))
                 .collect(),
             read: node.entries("").filter_map(read).collect(),

@@ -1,38 +1,55 @@
 //! What a replica does with a counter.
 
-use gossip_core::replica::{FoldRules, Origin, OwnLog, Put, Writer};
+use core::time::Duration;
+
+use gossip_core::replica::{FoldRules, Increment, Origin, OwnLog, Put, ReceiptLimits, Writer};
 use gossip_core::{Key, Policy};
 
 use super::Replica;
 use crate::map::truth::{Dot, Ledger};
 
 impl Replica {
-    /// Adds to a counter. Returns the dot and the value of the new subtotal.
+    /// Sets whether its next writes of counters have bases and receipts.
+    pub(in crate::map) const fn use_receipts(&mut self, is_allowed: bool) {
+        let limits = ReceiptLimits {
+            max_age: Duration::from_secs(24 * 3600),
+            max_count: 1024,
+        };
+        self.map
+            .set_receipt_limits(if is_allowed { Some(limits) } else { None });
+    }
+
+    /// Adds to a counter. Returns the dot of the new subtotal, unless the increment is refused.
     pub(in crate::map) fn add(
         &mut self,
         time: u64,
         key: &Key,
         by: i64,
         truth: &mut Ledger,
-    ) -> (Dot, i64) {
+    ) -> Option<Dot> {
         self.reopen_if(OwnLog::Sound, time, truth);
-        let subtotal = self.map.own_count(key.as_str().as_bytes()) + by;
-        let (stamp, text) = (self.stamp(time), subtotal.to_string());
-        let put = Put::value(text.as_bytes(), Policy::Merge);
-        let version = self.map.put_beside(stamp, key, put);
+        let (stamp, increment) = (self.stamp(time), Increment { by, lifetime: None });
+        let planned = self.map.plan_addition(stamp, key, increment).ok()?;
+        let version = self.map.add(stamp, key, planned).ok()?;
         self.note(truth);
-        ((self.id(), version), subtotal)
+        Some((self.id(), version))
     }
 
-    pub(in crate::map) fn delete_counter(
+    /// Deletes a counter, or puts a start value over it. Returns the dot of the last write.
+    pub(in crate::map) fn replace_counter(
         &mut self,
         time: u64,
         key: &Key,
+        start: Option<i64>,
         truth: &mut Ledger,
     ) -> Dot {
         self.reopen_if(OwnLog::Sound, time, truth);
-        let stamp = self.stamp(time);
-        let version = self.map.put(stamp, key, Put::delete(Policy::Merge));
+        let (stamp, text) = (self.stamp(time), start.map(|it| it.to_string()));
+        let put = Put {
+            value: text.as_deref().map(str::as_bytes),
+            ..Put::delete(Policy::Merge)
+        };
+        let version = self.map.put(stamp, key, put);
         self.note(truth);
         (self.id(), version)
     }

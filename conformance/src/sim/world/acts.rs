@@ -4,6 +4,7 @@ use gossip_core::{Capability, Command, CommandError, Identity, Instant, Node, Re
 
 use super::{World, fate};
 use crate::forge;
+use crate::invariant::Counting;
 use crate::invariant::Fate;
 use crate::sim::action::Action;
 use crate::sim::drive::{Input, give};
@@ -23,6 +24,8 @@ const fn writes_map(command: &Command) -> bool {
         command,
         Command::Put { .. }
             | Command::Add { .. }
+            | Command::AddWithTtl { .. }
+            | Command::ImportReceipts { .. }
             | Command::Delete { .. }
             | Command::Resolve { .. }
             | Command::Batch { .. }
@@ -362,7 +365,11 @@ impl World {
             }
             _ => None,
         };
+        let counting = Counting::of(&command, node);
         let accepted = give(node, instant, Input::Command(command));
+        if let (Ok(()), Some(counting)) = (accepted, counting) {
+            self.inspector.counters.wrote(node, counting);
+        }
         if let (Ok(()), Some(batch)) = (accepted, state_update) {
             self.inspector.member_states.wrote(node, &batch);
         }

@@ -5,6 +5,7 @@ use alloc::boxed::Box;
 use smallvec::SmallVec;
 
 use super::counter::fold::subtotal_of;
+use super::counter::marks::base_of;
 use super::delta::died::DeadRun;
 use super::map::Map;
 use super::section::is_reserved;
@@ -127,17 +128,22 @@ impl Map {
             };
             let same = held.log == log && held.version == write.version;
             let held_write = held.write();
-            if same || held_write.replaces(other, origin, write.version) {
+            // Only a reset replaces a reset (rule M29a).
+            let is_dead = held_write.replaces(other, origin, write.version)
+                && (!write.is_reset() || held_write.is_reset());
+            if same || is_dead {
                 return None;
             }
-            if write.replaces(origin, other, held.version) {
+            if write.replaces(origin, other, held.version)
+                && (!held_write.is_reset() || write.is_reset())
+            {
                 // The new write may lack the context of the one that it replaces, because it was
                 // too long or because its writer had already collected that write. The context is
                 // then lost, so the replaced write counts as collected here too (rule M2b).
                 let carries = |(other, upto)| {
                     write.replaces(origin, other, upto) || self.rejects_origin(other)
                 };
-                if !held_write.replaced().into_iter().all(carries) {
+                if !held_write.replaced().all(carries) {
                     replaced.collected.push((held.log, held.version));
                 }
                 replaced.slots.push(slot);
@@ -160,8 +166,7 @@ impl Map {
         let write = Write::parse(&bytes)?;
         let (version, dies) = (write.version, write.dies_at());
         let (has_value, size) = (write.value.is_some(), bytes.len());
-        self.has_had_counters =
-            self.has_had_counters || write.is_fold() || subtotal_of(&write).is_some();
+        self.has_had_counters = self.has_had_counters || self.is_of_counter(log, &write);
         if !is_reserved(write.key) {
             self.logs.mark_shared(log, version);
         }
@@ -178,6 +183,13 @@ impl Map {
             }
         }
         Some(slot)
+    }
+
+    /// Whether a write is a fold or a subtotal, which may expire.
+    fn is_of_counter(&self, log: LogSlot, write: &Write<'_>) -> bool {
+        let has_base = || base_of(self.logs.at(log)?.origin, write);
+        write.policy == Policy::Merge
+            && (write.is_fold() || subtotal_of(write).is_some() || has_base().is_some())
     }
 
     /// Records a write or a log's advance as the latest applied change, and incrementally compacts

@@ -4,6 +4,7 @@
 use alloc::boxed::Box;
 
 use super::budget::DEFAULT_STEP_BUDGET;
+use super::counter::resets::ReceiptLimits;
 use super::delta::died::RecentDeaths;
 use super::delta::merge::Merge;
 use super::delta::sync_state::SyncState;
@@ -48,6 +49,8 @@ pub struct Map {
     pub(super) retiring: Option<RetiringLog>,
     pub(super) history: History,
     pub(super) unpushed: Unpushed,
+    /// `None` while subtotals get no base, and deletes no receipts.
+    pub(super) receipt_limits: Option<ReceiptLimits>,
 
     // Deltas.
     pub(super) apply_order: ApplyOrder,
@@ -92,6 +95,7 @@ impl Map {
             retiring: None,
             history: History::default(),
             unpushed: Unpushed::default(),
+            receipt_limits: None,
             apply_order: ApplyOrder::new(),
             journal: Journal::default(),
             died: RecentDeaths::default(),

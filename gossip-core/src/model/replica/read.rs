@@ -4,6 +4,7 @@ use core::cmp::Reverse;
 
 use smallvec::SmallVec;
 
+use super::counter::marks::{Remainder, base_of};
 use super::map::Map;
 use super::section::is_reserved;
 use super::storage::key_index::KeyPosition;
@@ -32,8 +33,8 @@ pub struct Reading<'a> {
     pub stamp: Stamp,
     /// How concurrent writes of the key are resolved.
     pub policy: Policy,
-    /// The sum of all writers' subtotals, if the key is a counter. Always `None` in the result of
-    /// `siblings`, which lists the subtotals themselves.
+    /// The sum of all writers' subtotals, if the key is a counter. `siblings` lists the subtotals
+    /// themselves. There it is set only if a delete has removed a part of `value`, and is the rest.
     pub total: Option<i64>,
     /// When the value expires, or `None` if it has no TTL. `Node::remaining_ttl` gives the time
     /// that is left.
@@ -48,6 +49,12 @@ impl Reading<'_> {
         Value::from_map(self.value, self.total)
     }
 
+    fn keep_newer(self, newest: &mut Option<Self>) {
+        if newest.is_none_or(|it| (it.stamp, it.writer) < (self.stamp, self.writer)) {
+            *newest = Some(self);
+        }
+    }
+
     /// The value as a number, if it can be part of a counter.
     pub(super) fn counter_part(&self) -> Option<i64> {
         (self.policy == Policy::Merge).then(|| parse_count(self.value))?
@@ -55,7 +62,7 @@ impl Reading<'_> {
 }
 
 /// The sum of the readable values of a key.
-struct Sum {
+pub(super) struct Sum {
     /// `None` if any of them cannot be part of a counter.
     exact: Option<i128>,
     /// Whether any of them is a subtotal. The others were put, and are the start value.
@@ -67,7 +74,7 @@ impl Sum {
         self.exact = self.exact.zip(part).map(|(sum, it)| sum.saturating_add(it));
     }
 
-    fn saturated(&self) -> Option<i64> {
+    pub(super) fn saturated(&self) -> Option<i64> {
         i64::try_from(self.exact?.clamp(i64::MIN.into(), i64::MAX.into())).ok()
     }
 }
@@ -111,8 +118,8 @@ impl Map {
         Some(latest.policy)
     }
 
-    /// The newest readable value of the key whose writes start at `first`, as [`read`](Self::read)
-    /// would return it first, with the total if the key is a counter. O(writes of the key).
+    /// The newest readable value of the key whose writes start at `first`, with the total if the key
+    /// is a counter. O(writes of the key).
     pub(super) fn latest_of(&self, first: WriteSlot) -> Option<Reading<'_>> {
         // Nearly every key has one write, and each write reads its key twice for the change event.
         let only = (self.writes.get_visible(first)).filter(|held| held.next == NO_SLOT);
@@ -122,25 +129,38 @@ impl Map {
         {
             return self.reading(self.origin_of(held)?, &write);
         }
-        let mut latest: Option<Reading<'_>> = None;
+        let (mut latest, mut latest_whole) = (None, None);
         let sum = self.visit_readable(first, &mut |reading| {
-            if latest.is_none_or(|it| (it.stamp, it.writer) < (reading.stamp, reading.writer)) {
-                latest = Some(reading);
+            reading.keep_newer(&mut latest);
+            if reading.total.is_none() {
+                reading.keep_newer(&mut latest_whole);
             }
         });
-        let total = sum.saturated().filter(|_| sum.has_subtotal);
-        Some(Reading { total, ..latest? })
+        match sum.saturated().filter(|_| sum.has_subtotal) {
+            Some(total) => Some(Reading {
+                total: Some(total),
+                ..latest?
+            }),
+            // The bytes of a reduced subtotal include what was deleted, so it never stands for a key
+            // that is no counter.
+            None => latest_whole,
+        }
     }
 
     /// Calls `visit` for each readable value in the list that starts at `first`, and sums them. One
     /// fold stands for all folds.
-    fn visit_readable<'a>(&'a self, first: WriteSlot, visit: &mut dyn FnMut(Reading<'a>)) -> Sum {
+    pub(super) fn visit_readable<'a>(
+        &'a self,
+        first: WriteSlot,
+        visit: &mut dyn FnMut(Reading<'a>),
+    ) -> Sum {
         let mut sum = Sum {
             exact: Some(0),
             has_subtotal: false,
         };
         let mut last: Option<(Origin, Write<'_>)> = None;
         let mut folds: SmallVec<[(Origin, Write<'_>); 1]> = SmallVec::new();
+        let receipts = self.receipts_of(first);
         for (origin, write) in self.writes_of(first) {
             if write.policy == Policy::LastWriteWins {
                 if last.is_none_or(|(by, it)| (it.stamp, by) < (write.stamp, origin)) {
@@ -148,9 +168,17 @@ impl Map {
                 }
             } else if write.is_fold() {
                 folds.push((origin, write));
-            } else if let Some(reading) = self.reading(origin, &write) {
-                sum.add(reading.counter_part().map(i128::from));
-                sum.has_subtotal |= write.lifetime.is_none();
+            } else if let Some(mut reading) = self.reading(origin, &write) {
+                match receipts.remainder(origin, &write) {
+                    Remainder::Whole => {}
+                    Remainder::After(_, rest) => reading.total = Some(rest),
+                    Remainder::Nothing => continue,
+                }
+                let part = reading.total.or_else(|| reading.counter_part());
+                sum.add(part.map(i128::from));
+                sum.has_subtotal = sum.has_subtotal
+                    || write.lifetime.is_none()
+                    || base_of(origin, &write).is_some();
                 visit(reading);
             }
         }
@@ -181,25 +209,6 @@ impl Map {
     pub fn count(&self, key: &[u8]) -> Option<i64> {
         let sum = |first| self.visit_readable(first, &mut |_| ()).saturated();
         self.first_of(key).map_or(Some(0), sum)
-    }
-
-    /// The total that the current generation of this node has added to a counter.
-    #[must_use]
-    pub fn own_count(&self, key: &[u8]) -> i64 {
-        let Some(first) = self.first_of(key) else {
-            return 0;
-        };
-        let own = self.writes.siblings(first).filter_map(|(_, held)| {
-            let origin = self.origin_of(held).filter(|it| *it == self.own)?;
-            self.reading(origin, &held.write())?.counter_part()
-        });
-        // Peers that had removed this node may have folded its subtotal.
-        let subtotal = own
-            .chain(self.retiring_count(key))
-            .reduce(i64::saturating_add);
-        subtotal
-            .or_else(|| self.receipt(key, self.own))
-            .unwrap_or(0)
     }
 
     /// The keys that start with `prefix`, in order, with their values.

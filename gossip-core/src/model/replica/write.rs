@@ -177,7 +177,7 @@ impl<'a> Write<'a> {
     /// at `version`.
     #[must_use]
     pub fn replaces(&self, origin: Origin, other: Origin, version: u64) -> bool {
-        origin == other && version < self.version && self.replaces == Replaces::Own
+        (origin == other && version < self.version && self.replaces == Replaces::Own)
             || self.replaced().covers(other, version)
     }
 
@@ -190,9 +190,9 @@ impl<'a> Write<'a> {
             && self.value.is_some()
     }
 
-    /// The causal context. That of a fold is empty, because the field holds its receipts.
-    pub(super) fn replaced(&self) -> CausalContext<'a> {
-        CausalContext(if self.is_fold() { &[] } else { self.context })
+    /// The dots in the causal context. A fold has none, because the field holds its receipts.
+    pub(super) fn replaced(&self) -> ReplacedDots<'a> {
+        ReplacedDots(if self.is_fold() { &[] } else { self.context })
     }
 
     /// The key as text. Empty for a reserved key, which is not UTF-8.
@@ -284,6 +284,32 @@ impl Iterator for ContextDots<'_> {
     fn next(&mut self) -> Option<(Origin, u64)> {
         if self.0.is_empty() {
             return None;
+        }
+        let (dot, rest) = take_from_bytes(self.0).ok()?;
+        self.0 = rest;
+        Some(dot)
+    }
+}
+
+/// The dots of a [`CausalContext`] that name writes. It skips the [marks](super::counter::marks).
+#[derive(Clone, Debug)]
+pub(super) struct ReplacedDots<'a>(&'a [u8]);
+
+impl ReplacedDots<'_> {
+    /// Whether they include the write with this writer and version.
+    pub(super) fn covers(mut self, origin: Origin, version: u64) -> bool {
+        self.any(|(other, upto)| other == origin && version <= upto)
+    }
+}
+
+impl Iterator for ReplacedDots<'_> {
+    type Item = (Origin, u64);
+
+    fn next(&mut self) -> Option<(Origin, u64)> {
+        // Every subtotal has a mark, and every increment visits all subtotals. So it is not decoded.
+        while let ([.., 0xff], version) = self.0.split_first_chunk::<16>()? {
+            let last = version.iter().position(|byte| byte & 0x80 == 0)?;
+            self.0 = version.get(last.saturating_add(1)..)?;
         }
         let (dot, rest) = take_from_bytes(self.0).ok()?;
         self.0 = rest;

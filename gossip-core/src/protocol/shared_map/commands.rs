@@ -1,10 +1,10 @@
 //! The application's map commands and change events.
 
 use alloc::collections::BTreeSet;
-use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use super::counter_gate::receipt_limits;
 use super::limits::{check_write_size, max_map};
 use super::machine::SharedMap;
 use super::reclaim::upkeep::keep_own_log_open;
@@ -16,7 +16,7 @@ use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy, Value};
 use crate::base::time::millis;
 use crate::context::{Effects, Env, Members, count};
-use crate::model::replica::{DroppedValue, MapChange, Overwrite, OwnLog, Put};
+use crate::model::replica::{Addition, DroppedValue, Map, MapChange, Overwrite, OwnLog, Put};
 use crate::protocol::clock_skew::ClockSkew;
 
 /// An overwrite whose value is no longer than those that it replaces may exceed `max_map` by
@@ -24,11 +24,12 @@ use crate::protocol::clock_skew::ClockSkew;
 const OVERWRITE_SLACK_DIVISOR: usize = 8;
 
 /// How a write treats the concurrent values that its key already has.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Siblings {
+#[derive(Clone, Copy)]
+pub(super) enum Siblings<'a> {
     Refuse,
     Replace,
-    Keep,
+    /// The write is this increment.
+    Keep(&'a Addition),
 }
 
 /// The value of a [`Command::Put`](crate::Command::Put), and how it is stored.
@@ -41,14 +42,14 @@ pub(crate) struct NewValue<'a> {
 
 /// The write that a command results in.
 #[derive(Clone, Copy)]
-struct LocalWrite<'a> {
-    key: &'a Key,
-    put: Put<'a>,
-    others: Siblings,
+pub(super) struct LocalWrite<'a> {
+    pub(super) key: &'a Key,
+    pub(super) put: Put<'a>,
+    pub(super) others: Siblings<'a>,
 }
 
 /// How a write with this policy treats the concurrent values that its key already has.
-fn sibling_rule(policy: Policy) -> Siblings {
+fn sibling_rule(policy: Policy) -> Siblings<'static> {
     match policy {
         Policy::LastWriteWins | Policy::KeepSiblings => Siblings::Refuse,
         Policy::Merge => Siblings::Replace,
@@ -105,36 +106,6 @@ impl SharedMap {
             others: sibling_rule(policy),
         };
         self.write(env, members, clocks, effects, write)
-    }
-
-    /// Adds to a counter.
-    pub(crate) fn add(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        clocks: &ClockSkew,
-        effects: &mut Effects,
-        key: &Key,
-        by: i64,
-    ) -> Result<(), CommandError> {
-        let name = key.as_str().as_bytes();
-        if self.map.count(name).is_none() {
-            return Err(CommandError::NoCounter);
-        }
-        let total = self.subtotal_after(key, by);
-        let put = Put::value(total.as_bytes(), Policy::Merge);
-        let write = LocalWrite {
-            key,
-            put,
-            others: Siblings::Keep,
-        };
-        self.write(env, members, clocks, effects, write)
-    }
-
-    /// This node's subtotal of a counter after adding `by`, in decimal.
-    fn subtotal_after(&self, key: &Key, by: i64) -> String {
-        let subtotal = self.map.own_count(key.as_str().as_bytes());
-        subtotal.saturating_add(by).to_string()
     }
 
     pub(crate) fn delete(
@@ -245,7 +216,7 @@ impl SharedMap {
         forecast: &mut CapacityForecast,
         command: &Command,
     ) -> Result<(), CommandError> {
-        let subtotal;
+        let addition;
         let (write, size) = match command {
             Command::Put {
                 key,
@@ -261,11 +232,15 @@ impl SharedMap {
                 let size = self.map.put_size(stamp, key, put);
                 (LocalWrite { key, put, others }, size)
             }
-            Command::Add { key, by } => {
-                subtotal = self.subtotal_after(key, *by);
-                let put = Put::value(subtotal.as_bytes(), Policy::Merge);
-                let others = Siblings::Keep;
-                let size = self.map.put_beside_size(stamp, key, put);
+            Command::Add { key, by } | Command::AddWithTtl { key, by, .. } => {
+                let ttl = command.counter_ttl();
+                // The command itself reports why it is refused.
+                let Ok(planned) = self.plan_addition(members, stamp, key, (*by, ttl)) else {
+                    return Ok(());
+                };
+                addition = planned;
+                let (put, others) = (addition.put(), Siblings::Keep(&addition));
+                let size = self.map.addition_size(stamp, key, &addition);
                 (LocalWrite { key, put, others }, size)
             }
             _ => return Ok(()),
@@ -284,14 +259,14 @@ impl SharedMap {
     fn estimate(&self, stamp: Stamp, write: LocalWrite<'_>) -> (usize, usize) {
         let (key, value) = (write.key, write.put.value);
         match write.others {
-            Siblings::Keep => (0, self.map.estimate_beside(key, value)),
+            Siblings::Keep(addition) => (0, Map::estimate_addition(key, addition)),
             Siblings::Refuse | Siblings::Replace => self.map.estimate_write(stamp, key, value),
         }
     }
 
     fn overwrite(&self, stamp: Stamp, write: LocalWrite<'_>) -> Option<Overwrite> {
         match write.others {
-            Siblings::Keep => self.map.overwrite_beside(stamp, write.key, write.put),
+            Siblings::Keep(addition) => self.map.overwrite_by(stamp, write.key, addition),
             Siblings::Refuse | Siblings::Replace => self.map.overwrite(stamp, write.key, write.put),
         }
     }
@@ -337,7 +312,7 @@ impl SharedMap {
     }
 
     /// Checks writes of distinct keys as a whole. If all are acceptable, returns their stamp.
-    fn admit(
+    pub(super) fn admit(
         &mut self,
         env: &Env,
         members: &Members,
@@ -348,7 +323,11 @@ impl SharedMap {
         if let Some(ahead) = clocks.next_stamp_excess(env, members, effects) {
             return Err(CommandError::ClockAhead { ahead });
         }
-        if let Some(ttl) = writes.iter().filter_map(|it| it.put.lifetime).min() {
+        self.map.set_receipt_limits(receipt_limits(env, members));
+        let puts = writes
+            .iter()
+            .filter(|it| !matches!(it.others, Siblings::Keep(_)));
+        if let Some(ttl) = puts.filter_map(|it| it.put.lifetime).min() {
             clocks.check_ttl(env, members, effects, Duration::from_millis(ttl))?;
         }
         let next = effects.hlc.next(&env.clock, env.now);
@@ -356,7 +335,7 @@ impl SharedMap {
         for &write in writes {
             let LocalWrite { put, others, .. } = write;
             let (siblings, size) = self.estimate(next, write);
-            if siblings > 1 && others == Siblings::Refuse {
+            if siblings > 1 && matches!(others, Siblings::Refuse) {
                 return Err(CommandError::Unresolved { siblings });
             }
             max_bytes = max_bytes.saturating_add(put.value.map_or(0, |_| size));
@@ -388,11 +367,7 @@ impl SharedMap {
         write: LocalWrite<'_>,
     ) -> Result<(), CommandError> {
         let stamp = self.admit(env, members, clocks, effects, &[write])?;
-        if write.others == Siblings::Keep {
-            self.map.put_beside(stamp, write.key, write.put);
-        } else {
-            self.map.put(stamp, write.key, write.put);
-        }
+        self.map.put(stamp, write.key, write.put);
         self.on_written(env, effects);
         Ok(())
     }

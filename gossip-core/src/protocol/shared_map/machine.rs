@@ -7,6 +7,7 @@ use core::time::Duration;
 
 use super::confirm::hand_over::MapHandOver;
 use super::confirm::replication_waits::ReplicationWaits;
+use super::counter_gate::AfterUpgrade;
 use super::first_sync::peers::is_live;
 use super::first_sync::progress::FirstSync;
 use super::lag::Lag;
@@ -58,6 +59,7 @@ pub(crate) struct SharedMap {
     /// The count of writes that were left out of the pushes, as of the last offer.
     pub(super) offered_skips: u64,
     upkeep: Upkeep,
+    after_upgrade: AfterUpgrade,
     folding: Folding,
     pub(super) reclaim: Reclaim,
     pub(super) first_sync: FirstSync,
@@ -91,6 +93,7 @@ impl SharedMap {
             offers: Offers::default(),
             offered_skips: 0,
             upkeep: Upkeep::default(),
+            after_upgrade: AfterUpgrade::default(),
             folding: Folding::default(),
             reclaim: Reclaim::default(),
             first_sync: FirstSync::default(),
@@ -232,6 +235,10 @@ impl SharedMap {
         {
             let now = clocks.cluster_time(env, members);
             self.folding.on_round(now, env, members, effects, &self.map);
+        }
+        if self.map.has_had_counters() && !self.map.is_busy() {
+            self.after_upgrade
+                .on_round(env, members, effects, &mut self.map);
         }
         if self.map.logs() > 0 && !self.map.is_busy() {
             self.upkeep

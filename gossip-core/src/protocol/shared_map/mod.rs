@@ -43,6 +43,8 @@
 
 mod commands;
 mod confirm;
+mod counter_gate;
+mod counters;
 mod dispatch;
 pub(crate) mod encoding;
 mod first_sync;

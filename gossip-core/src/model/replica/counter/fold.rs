@@ -27,7 +27,7 @@ pub(super) const MAX_AGE: u64 = 3;
 /// The bit of a label that marks a final receipt. The two below it hold the age.
 const FINAL_BIT: u64 = 4;
 /// The bits of a label that hold the fingerprint.
-const FINGERPRINT_MASK: u64 = (1 << 56) - 8;
+pub(super) const FINGERPRINT_MASK: u64 = (1 << 56) - 8;
 
 /// A 53-bit hash of an origin, whose lowest three bits are free.
 pub(super) type Fingerprint = u64;

@@ -1,4 +1,5 @@
-//! Counters, and the folding of the subtotals of departed writers (rules M26 to M26e).
+//! Counters: increments, deletes (rule M29), and the folding of the subtotals of departed writers
+//! (rules M26 to M26e).
 //!
 //! A **fold** is one write that stands for many subtotals. It has a **receipt** for each recent
 //! one, so that two folds of the same subtotal count it once, and a later subtotal of the same
@@ -7,10 +8,16 @@
 //! A fold leaves one subtotal in place, its **anchor**, and counts only while that exists. A delete
 //! that is concurrent with the fold removes the anchor, so folding never undoes a delete.
 //!
-//! - `fold` is the encoding.
+//! - `add` writes subtotals.
+//! - `resets` deletes them, and `marks` is the encoding of what that needs.
+//! - `fold` is the encoding of a fold.
 //! - `tally` is what the folds of a key add up to.
 //! - `pass` writes folds.
 
+pub(super) mod add;
 pub(super) mod fold;
+pub(super) mod marks;
 pub(super) mod pass;
+pub(super) mod reminders;
+pub(super) mod resets;
 mod tally;

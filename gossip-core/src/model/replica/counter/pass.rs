@@ -11,6 +11,7 @@ use core::time::Duration;
 use super::fold::{
     Fingerprint, Fold, Head, MAX_AGE, NO_ANCHOR, Receipt, fingerprint, mix, started, subtotal_of,
 };
+use super::marks::{Remainder, base_of};
 use super::tally::Tally;
 use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, NodeId};
@@ -317,6 +318,7 @@ impl Map {
         let rules = &pass.rules;
         let (mut replaced, mut departed) = (Vec::new(), Vec::new());
         let (mut present, mut needs_repair) = (0_usize, false);
+        let receipts = self.receipts_of(first);
         for (slot, held) in self.writes.siblings(first) {
             budget.spend(LOOKUP_COST);
             let (origin, write) = (self.origin_of(held)?, held.write());
@@ -327,7 +329,10 @@ impl Map {
             } else if let Some(value) = subtotal_of(&write) {
                 let (writer, stamp) = (fingerprint(origin), write.stamp);
                 let kind = pass.writer(writer).unwrap_or(Writer::Present);
-                if kind == Writer::Present {
+                // A fold records the value, which must be the gross sum that deletes refer to.
+                let has_raced_delete = receipts.remainder(origin, &write) != Remainder::Whole
+                    || base_of(origin, &write).is_some_and(|base| base.gross != 0);
+                if kind == Writer::Present || has_raced_delete {
                     present = present.saturating_add(1);
                 } else if rules.has_passed(rules.settled_after, stamp.time().as_millis()) {
                     let receipt = Receipt {

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use super::fold::{
     Fingerprint, Fold, Head, MAX_AGE, NO_ANCHOR, Receipt, fingerprint, started, subtotal_of,
 };
+use super::marks::{Part, Remainder};
 use crate::base::origin::Origin;
 use crate::model::replica::map::Map;
 use crate::model::replica::storage::slab::WriteSlot;
@@ -55,10 +56,16 @@ impl Tally {
     }
 
     /// Combines folds, given in descending order of epoch. `unfolded` are the sorted writers of the
-    /// key's subtotals. `None` if the key was deleted or overwritten concurrently with all folds.
-    fn of(folds: &[(Origin, Fold<'_>)], unfolded: &[Fingerprint]) -> Option<Self> {
+    /// key's subtotals, and `reduced` those whose subtotal a delete has reduced. `None` if
+    /// the key was deleted or overwritten concurrently with all folds.
+    fn of(
+        folds: &[(Origin, Fold<'_>)],
+        unfolded: &[Fingerprint],
+        reduced: &[Fingerprint],
+    ) -> Option<Self> {
         let is_unfolded = |writer| unfolded.binary_search(&writer).is_ok();
-        let exists = |anchor| anchor == NO_ANCHOR || is_unfolded(anchor);
+        let is_whole = |writer| is_unfolded(writer) && !reduced.contains(&writer);
+        let exists = |anchor| anchor == NO_ANCHOR || is_whole(anchor);
         // Concurrent first folds can choose different anchors, and fold each other's.
         let listing = |writer| folds.iter().filter(move |(_, it)| it.lists(writer));
         let (mut combined, mut leaders) = (None, Vec::new());
@@ -105,7 +112,7 @@ impl Tally {
         tally.receipts.retain(|it| !is_unfolded(it.writer));
         let heads = || folds.iter().map(|(_, fold)| fold.head());
         tally.head.newest = heads().map(|it| it.newest).max()?;
-        let anchor = heads().map(|it| it.anchor).find(|it| is_unfolded(*it));
+        let anchor = heads().map(|it| it.anchor).find(|it| is_whole(*it));
         tally.head.anchor = anchor.unwrap_or(NO_ANCHOR);
         Some(tally)
     }
@@ -132,7 +139,8 @@ impl Tally {
 impl Map {
     /// Combines the folds of the key whose writes start at `first`. `None` if none counts.
     pub(super) fn tally(&self, first: WriteSlot) -> Option<Tally> {
-        let (mut folds, mut unfolded) = (Vec::new(), Vec::new());
+        let (mut folds, mut unfolded, mut reduced) = (Vec::new(), Vec::new(), Vec::new());
+        let receipts = self.receipts_of(first);
         let rank = |(origin, fold): &(Origin, Fold<'_>)| (fold.head().epoch, *origin);
         for (origin, write) in self.writes_of(first) {
             if let Some(fold) = Fold::of(&write) {
@@ -141,10 +149,13 @@ impl Map {
                 folds.truncate(MAX_FOLDS);
             } else if subtotal_of(&write).is_some() {
                 unfolded.push(fingerprint(origin));
+                if receipts.remainder(origin, &write) != Remainder::Whole {
+                    reduced.push(fingerprint(origin));
+                }
             }
         }
         unfolded.sort_unstable();
-        Tally::of(&folds, &unfolded)
+        Tally::of(&folds, &unfolded, &reduced)
     }
 
     /// Whether the only fold of a key counts with exactly its value: its anchor exists, and no
@@ -159,7 +170,8 @@ impl Map {
             };
             let (writer, is_subtotal) = (fingerprint(origin), || subtotal_of(&held.write()));
             if writer == head.anchor {
-                is_anchored |= is_subtotal().is_some();
+                let remainder = self.receipts_of(first).remainder(origin, &held.write());
+                is_anchored |= is_subtotal().is_some() && remainder == Remainder::Whole;
             } else if fold.lists(writer) && is_subtotal().is_some() {
                 return false;
             }
@@ -195,11 +207,21 @@ impl Map {
     /// subtotal supersedes it.
     #[must_use]
     pub fn receipt(&self, key: &[u8], origin: Origin) -> Option<i64> {
+        Some(self.folded_part(self.first_of(key)?, origin)?.value)
+    }
+
+    /// Like [`Self::receipt`], for the key whose writes start at `first`.
+    pub(super) fn folded_part(&self, first: WriteSlot, origin: Origin) -> Option<Part> {
         let writer = fingerprint(origin);
-        let latest = (self.writes_of(self.first_of(key)?))
+        let latest = (self.writes_of(first))
             .filter_map(|(_, write)| Fold::of(&write).filter(|it| it.lists(writer)))
             .filter_map(|fold| find(&fold.receipts(), writer))
             .max_by_key(|it| it.version)?;
-        self.has_fold(key).then_some(latest.value)
+        self.tally(first)?;
+        Some(Part {
+            version: latest.version,
+            value: latest.value,
+            base: None,
+        })
     }
 }

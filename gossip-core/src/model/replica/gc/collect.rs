@@ -18,6 +18,7 @@ use super::tombstones::{Deletes, Kind};
 use crate::base::key_value::Policy;
 use crate::base::origin::Origin;
 use crate::base::time::millis;
+use crate::model::replica::counter::reminders::Collection;
 use crate::model::replica::local::put::Put;
 use crate::model::replica::map::Map;
 use crate::model::replica::storage::slab::{Held, WriteSlot};
@@ -64,7 +65,8 @@ impl Map {
             return false;
         };
         let batches = (self.garbage.tombstones()).due_batches(kind, due, self.writes_per_step());
-        self.retire_all(batches) > 0 && self.garbage.tombstones().has_due(kind, due)
+        self.retire_all(batches, Collection::Due) > 0
+            && self.garbage.tombstones().has_due(kind, due)
     }
 
     /// Collects the tombstones of shared keys beyond `max`. Returns whether work is left.
@@ -75,12 +77,15 @@ impl Map {
         }
         let count = excess.min(self.writes_per_step());
         let batches = self.garbage.tombstones().excess_batches(count);
-        self.retire_all(batches) > 0 && self.garbage.tombstones().len() > max
+        self.retire_all(batches, Collection::Early) > 0 && self.garbage.tombstones().len() > max
     }
 
     /// Returns how many tombstones it has handled.
-    fn retire_all(&mut self, batches: Vec<Deletes>) -> usize {
-        batches.into_iter().map(|batch| self.retire(batch)).sum()
+    fn retire_all(&mut self, batches: Vec<Deletes>, collection: Collection) -> usize {
+        batches
+            .into_iter()
+            .map(|batch| self.retire(batch, collection))
+            .sum()
     }
 
     /// Collects tombstones early, until the map has at most `bytes`, or its tombstones
@@ -96,7 +101,7 @@ impl Map {
             if self.bytes() <= bytes || self.dead_bytes() <= kept {
                 break;
             }
-            retired = retired.saturating_add(self.retire(batch));
+            retired = retired.saturating_add(self.retire(batch, Collection::Early));
         }
         retired
     }
@@ -104,11 +109,16 @@ impl Map {
     /// Collects the tombstones of an atomic batch, or a single one. If any of them wins over a
     /// concurrent value, deletes those values instead, so that they cannot reappear. Returns the
     /// number of tombstones that it has handled.
-    fn retire(&mut self, batch: Deletes) -> usize {
+    fn retire(&mut self, batch: Deletes, collection: Collection) -> usize {
         let slots: Slots = self.garbage.tombstones().slots(batch).collect();
         let hiders = self.hiders_among(&slots);
         if !hiders.is_empty() {
             return self.supersede_together(&hiders);
+        }
+        for &slot in &slots {
+            if !self.renew_receipts(slot, collection) {
+                return 0;
+            }
         }
         for &slot in &slots {
             self.drop_collected(slot);

@@ -216,6 +216,26 @@ impl Map {
         }
     }
 
+    /// Follows a subtotal that has lost `removed`, because a delete has seen it up to version `upto`.
+    pub(in crate::model::replica) fn reduce_confirmed_subtotal(
+        &mut self,
+        key: &[u8],
+        upto: u64,
+        removed: i64,
+    ) {
+        let hash = KeyHash::of(key);
+        if let Some(tail) = self.tail_mut(self.own)
+            && let Some(base) = tail.bases.get_mut(&hash)
+        {
+            let version = base.write.as_deref().and_then(Write::version_in);
+            if version.is_some_and(|it| it > upto) {
+                base.subtotal = base.subtotal.wrapping_sub(removed);
+            } else {
+                tail.bases.remove(&hash);
+            }
+        }
+    }
+
     /// This node's logs that have writes which no peer is known to hold.
     pub fn unreplicated_logs(&self) -> impl Iterator<Item = Origin> {
         let tails = self.history.tails.iter();

@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy, parse_count};
 use crate::base::origin::Origin;
+use crate::model::replica::counter::add::Addition;
 use crate::model::replica::map::Map;
 use crate::model::replica::push::unpushed::BatchStamp;
 use crate::model::replica::section::is_reserved;
@@ -56,6 +57,11 @@ impl<'a> Put<'a> {
         }
     }
 
+    /// Whether it is a tombstone with [`Policy::Merge`].
+    fn is_merge_delete(&self) -> bool {
+        self.value.is_none() && self.policy == Policy::Merge
+    }
+
     /// This write, marked as a plain value if it would otherwise read as a counter's subtotal.
     fn plain(self) -> Self {
         let is_ambiguous =
@@ -98,7 +104,8 @@ fn encoded_size(value: &impl serde::Serialize) -> usize {
 
 impl Map {
     /// Writes a key and returns the new version. The write replaces all known writes of the key,
-    /// except last-write-wins losers beyond the newest 32.
+    /// except last-write-wins losers beyond the newest 32. A counter is deleted first, in the same
+    /// atomic batch (rule M29a).
     pub fn put(&mut self, stamp: Stamp, key: &Key, put: Put<'_>) -> u64 {
         self.move_retiring_key(key.as_str().as_bytes());
         self.replace(stamp, key.as_str().as_bytes(), put)
@@ -129,7 +136,16 @@ impl Map {
         key: &[u8],
         put: Put<'_>,
     ) -> u64 {
-        let key_pos = self.writes.find(key);
+        let mut key_pos = self.writes.find(key);
+        if let Ok(found) = key_pos
+            && let Some(version) = self.reset_counter(stamp, self.writes.first(found))
+        {
+            if put.is_merge_delete() {
+                return version;
+            }
+            self.count_batch(2);
+            key_pos = self.writes.find(key);
+        }
         let first = key_pos.ok().map(|key_pos| self.writes.first(key_pos));
         let dots = self.context_of_put(stamp, key, first, put);
         self.append(
@@ -157,8 +173,10 @@ impl Map {
 
     /// The causal context for [`put_beside`](Self::put_beside): what this replica's last write of
     /// the key replaced.
-    fn context_beside(&self, first: WriteSlot) -> DotList {
-        self.context_of(first, Replaces::Own, |origin, _| origin == self.own)
+    pub(in crate::model::replica) fn context_beside(&self, first: WriteSlot) -> DotList {
+        self.context_of(first, Replaces::Own, |origin, write| {
+            origin == self.own && !write.is_reset()
+        })
     }
 
     /// The bytes that [`put`](Self::put) would add to the map and free. `None` if it would replace
@@ -170,15 +188,15 @@ impl Map {
         self.measure(stamp, first, put.plain(), &dots)
     }
 
-    /// Like [`overwrite`](Self::overwrite), for [`put_beside`](Self::put_beside).
-    pub(crate) fn overwrite_beside(
+    /// Like [`overwrite`](Self::overwrite), for an increment.
+    pub(crate) fn overwrite_by(
         &self,
         stamp: Stamp,
         key: &Key,
-        put: Put<'_>,
+        addition: &Addition,
     ) -> Option<Overwrite> {
         let first = self.first_of(key.as_str().as_bytes())?;
-        self.measure(stamp, first, put, &self.context_beside(first))
+        self.measure(stamp, first, addition.put(), addition.dots())
     }
 
     /// The encoded size of the write that [`put`](Self::put) would make.
@@ -189,12 +207,13 @@ impl Map {
         encoded_size(&self.next_write(stamp, key, put.plain(), &context))
     }
 
-    /// Like [`put_size`](Self::put_size), for [`put_beside`](Self::put_beside).
-    pub(crate) fn put_beside_size(&self, stamp: Stamp, key: &Key, put: Put<'_>) -> usize {
-        let key = key.as_str().as_bytes();
-        let dots = self.first_of(key).map(|first| self.context_beside(first));
-        let context = CausalContext::encode(&dots.unwrap_or_default());
-        encoded_size(&self.next_write(stamp, key, put, &context))
+    /// Like [`put_size`](Self::put_size), for an increment.
+    pub(crate) fn addition_size(&self, stamp: Stamp, key: &Key, addition: &Addition) -> usize {
+        let (key, context) = (
+            key.as_str().as_bytes(),
+            CausalContext::encode(addition.dots()),
+        );
+        encoded_size(&self.next_write(stamp, key, addition.put(), &context))
     }
 
     /// The bytes by which a write's version grows if `writes` other writes precede it.
@@ -262,11 +281,13 @@ impl Map {
         (siblings, max_size(key, value, dots.len()))
     }
 
-    /// An upper bound on the size of the write that [`put_beside`](Self::put_beside) would make.
-    pub(crate) fn estimate_beside(&self, key: &Key, value: Option<&[u8]>) -> usize {
-        let key = key.as_str().as_bytes();
-        let dots = self.first_of(key).map_or(0, |_| self.max_context());
-        max_size(key, value, dots)
+    /// An upper bound on the size of the write of an increment.
+    pub(crate) fn estimate_addition(key: &Key, addition: &Addition) -> usize {
+        max_size(
+            key.as_str().as_bytes(),
+            addition.put().value,
+            addition.dots().len(),
+        )
     }
 
     /// The causal context for a new write of a key whose held writes start at `first`. It also
@@ -311,7 +332,9 @@ impl Map {
         stamps.sort_unstable_by_key(|stamp| Reverse(*stamp));
         let earliest = stamps.get(MAX_REPLACED_SIBLINGS).copied();
         self.context_of(first, Replaces::Own, |_, write| {
-            !is_hidden(write) || Some(write.stamp) > earliest || write.stamp >= stamp
+            let is_spared =
+                is_hidden(write) && Some(write.stamp) <= earliest && write.stamp < stamp;
+            !is_spared && !write.is_reset()
         })
     }
 
@@ -338,7 +361,7 @@ impl Map {
                 add_dot(&mut direct, dot);
                 add_dot(&mut whole, dot);
             }
-            let context = write.replaced().into_iter();
+            let context = write.replaced();
             for dot in context.filter(|(origin, _)| is_named(*origin)) {
                 add_dot(&mut whole, dot);
             }

@@ -18,7 +18,9 @@ use crate::base::identity::Generation;
 use crate::base::key_value::Key;
 use crate::base::origin::Origin;
 use crate::model::replica::budget::{Budget, SCAN_COST, write_cost};
+use crate::model::replica::counter::add::Increment;
 use crate::model::replica::counter::fold::subtotal_of;
+use crate::model::replica::counter::marks::{Progress, Remainder, base_of};
 use crate::model::replica::map::Map;
 use crate::model::replica::section::is_reserved;
 use crate::model::replica::storage::apply_order::Applied;
@@ -127,20 +129,6 @@ impl Map {
     /// Whether the writes of a log are being moved to the current one.
     pub(super) fn is_retiring(&self, origin: Origin) -> bool {
         (self.retiring.as_ref()).is_some_and(|old| old.origin == origin)
-    }
-
-    /// What has yet to move from the retiring log into this node's subtotal of a counter.
-    pub(in crate::model::replica) fn retiring_count(&self, key: &[u8]) -> Option<i64> {
-        let old = self.retiring.as_ref()?;
-        let writes = self.writes_of(self.first_of(key)?);
-        let mut writes = writes
-            .filter(|(origin, write)| *origin == old.origin && old.rewrite.moves(write.version));
-        writes.find_map(|(origin, write)| {
-            let count = self.reading(origin, &write)?.counter_part()?;
-            let counted =
-                subtotal_of(&write).map(|_| self.counted_part(origin, old.rewrite, &write));
-            Some(count.saturating_sub(counted.unwrap_or(0)))
-        })
     }
 
     /// Continues to move the writes of this node's earlier log to the current one, and removes the
@@ -284,7 +272,19 @@ impl Map {
         let counted = subtotal.map_or(0, |_| self.counted_part(old, rewrite, &write));
         let rest = subtotal.filter(|_| counted != 0);
         let rest = rest.map(|subtotal| subtotal.saturating_sub(counted));
-        let mut dots: DotList = CausalContext(write.context).into_iter().collect();
+        // No receipt applies to the copy. After a fork, those of later versions concern the other
+        // branch, and the earlier ones only what is counted.
+        let first = self.first_of(write.key);
+        let first = first.filter(|_| !matches!(rewrite, Rewrite::Forked(_)));
+        let rest = match first.map(|it| self.receipts_of(it).remainder(old, &write)) {
+            Some(Remainder::Nothing) => Some(0),
+            Some(Remainder::After(_, value)) => rest.or(Some(value)),
+            Some(Remainder::Whole) | None => rest,
+        };
+        let mut dots: DotList = match write.is_reset() {
+            true => CausalContext(write.context).into_iter().collect(),
+            false => write.replaced().collect(),
+        };
         let (mut moved, mut changes) = (None, None);
         match rewrite {
             Rewrite::Forgotten if rest == Some(0) || self.was_rewritten(old, &write) => {
@@ -309,6 +309,10 @@ impl Map {
                     changes = Some(core::mem::replace(&mut self.changes, ChangeQueue::new(0)));
                 }
             }
+        }
+        if base_of(old, &write).is_some() {
+            let version = self.known(self.own).saturating_add(1);
+            dots.push(Progress::before(version).to_base_mark(self.own));
         }
         let rest = rest.map(|rest| rest.to_string());
         let put = Put {
@@ -339,9 +343,13 @@ impl Map {
     /// been the anchor of a fold, which then no longer counts.
     fn restore_total(&mut self, write: &Write<'_>, total: i64) -> Option<u64> {
         let lost = total.saturating_sub(self.count(write.key).filter(|it| *it != total)?);
-        let subtotal = self.own_count(write.key).saturating_add(lost).to_string();
-        let put = Put::value(subtotal.as_bytes(), write.policy);
-        Some(self.put_beside(write.stamp, &Key::new(write.key_text()).ok()?, put))
+        let key = Key::new(write.key_text()).ok()?;
+        let increment = Increment {
+            by: lost,
+            lifetime: None,
+        };
+        let addition = self.plan_addition(write.stamp, &key, increment).ok()?;
+        self.add(write.stamp, &key, addition).ok()
     }
 
     /// Puts back the confirmed subtotal that the one in `slot` has replaced, unless another write

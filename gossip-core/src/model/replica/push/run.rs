@@ -23,7 +23,7 @@ use crate::base::codec;
 use crate::base::origin::Origin;
 use crate::model::replica::map::Map;
 use crate::model::replica::overhead;
-use crate::model::replica::write::{CausalContext, Write};
+use crate::model::replica::write::Write;
 
 /// A batch of consecutive writes from one writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -210,7 +210,7 @@ impl Map {
     /// Whether this replica has a log for every writer that the batch's causal contexts name.
     pub(super) fn has_logs_in_contexts(&self, batch: &Run<'_>) -> bool {
         batch.parsed().all(|(write, _)| {
-            let mut dots = CausalContext(write.context).into_iter();
+            let mut dots = write.replaced();
             dots.all(|(origin, _)| self.logs.slot(origin).is_some())
         })
     }
@@ -219,7 +219,7 @@ impl Map {
     /// versions from the same writer arrive in the same batch and do not count.
     fn lacks_context_of(&self, origin: Origin, write: &Write<'_>) -> Option<(Origin, u64)> {
         let is_in_batch = |(other, version)| other == origin && version < write.version;
-        CausalContext(write.context).into_iter().find(|dot| {
+        write.replaced().find(|dot| {
             let (other, version) = *dot;
             self.known(other) < version && !self.rejects_origin(other) && !is_in_batch(*dot)
         })

@@ -205,11 +205,15 @@ impl Slab {
         Some(slot)
     }
 
+    /// Whether the write in a slot has no value. It does not read the write.
+    pub(crate) fn is_tombstone(&self, slot: WriteSlot) -> bool {
+        let (word, bit) = locate(slot);
+        self.dead.get(word).is_some_and(|word| word & bit != 0)
+    }
+
     /// Whether the list that starts at `first` consists of one tombstone.
     pub(crate) fn is_lone_tombstone(&self, first: WriteSlot) -> bool {
-        let (word, bit) = locate(first);
-        self.dead.get(word).is_some_and(|word| word & bit != 0)
-            && self.get(first).is_some_and(|held| held.next == NO_SLOT)
+        self.is_tombstone(first) && self.get(first).is_some_and(|held| held.next == NO_SLOT)
     }
 
     fn index(&mut self, slot: WriteSlot, size: Totals) {

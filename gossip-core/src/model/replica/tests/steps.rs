@@ -283,12 +283,12 @@ fn reads_and_counters_survive_moving_the_own_log_in_steps() {
             put(&mut own.map, 10, &format!("k{n}"), "old");
         }
         let add = |map: &mut Map, time| {
-            let total = (map.own_count(b"sum") + 5).to_string();
-            map.put_beside(
-                at(time),
-                &key("sum"),
-                Put::value(total.as_bytes(), Policy::Merge),
-            );
+            let increment = Increment {
+                by: 5,
+                lifetime: None,
+            };
+            let planned = map.plan_addition(at(time), &key("sum"), increment);
+            map.add(at(time), &key("sum"), planned.unwrap()).unwrap();
         };
         add(&mut own.map, 11);
         let old = own.map.own();

@@ -217,6 +217,27 @@ impl ChangeQueue {
         }
     }
 
+    /// Takes back the last change, if the same batch has made it to the same key.
+    pub(super) fn retract(
+        &mut self,
+        key: &Key,
+        writer: NodeId,
+        stamp: Stamp,
+    ) -> Option<ValueChange> {
+        let MapChange::Value(last) = self.queue.back()? else {
+            return None;
+        };
+        if last.stamp != stamp || last.writer != writer || last.key != *key {
+            return None;
+        }
+        let change = self.queue.pop_back()?;
+        self.large_bytes = self.large_bytes.saturating_sub(change.large_bytes());
+        match change {
+            MapChange::Value(change) => Some(*change),
+            _ => None,
+        }
+    }
+
     pub(crate) fn pop(&mut self) -> Option<MapChange> {
         let change = self.queue.pop_front();
         let bytes = change.as_ref().map_or(0, MapChange::large_bytes);

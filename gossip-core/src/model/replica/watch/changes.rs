@@ -7,6 +7,7 @@ use super::change_queue::{Conflict, MapChange, ValueChange};
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy, Value};
 use crate::base::origin::{MAX_CONFLICT_VERSIONS, Origin, Version};
+use crate::model::replica::counter::marks::Remainder;
 use crate::model::replica::map::Map;
 use crate::model::replica::storage::slab::WriteSlot;
 use crate::model::replica::write::{Replaces, Write};
@@ -35,6 +36,9 @@ impl Map {
         let is_new_cover = |(by, write): (Origin, Write<'_>)| {
             (by, write.stamp) == (origin, stamp) && is_covering(&write)
         };
+        // A put over a counter follows a reset with the same stamp. Together they are one change.
+        let by_reset = self.changes.retract(&key, origin.id, stamp);
+        let old = by_reset.map_or(old, |change| change.old);
         if concurrent
             && let Some(conflict) = self.conflict(&key, first)
             && !self.writes_of(first).any(is_new_cover)
@@ -84,14 +88,20 @@ impl Map {
     /// The writes of a key that applications have made. While a delta commits, these include the
     /// losers that its covering tombstones drop: they may never have met the winner here.
     fn contenders(&self, first: WriteSlot) -> impl Iterator<Item = (Origin, Write<'_>)> {
+        let receipts = self.receipts_of(first);
         self.writes.linked(first).filter_map(move |(slot, held)| {
             let (origin, write) = (self.origin_of(held)?, held.write());
+            if receipts.remainder(origin, &write) == Remainder::Nothing {
+                return None;
+            }
             let covers = |(by, cover): (Origin, Write<'_>)| {
                 is_covering(&cover) && cover.replaces(by, origin, write.version)
             };
             let is_contender = !self.writes.is_hidden(slot)
-                || self.has_lost(first, (write.stamp, origin)) && self.writes_of(first).any(covers);
-            (is_contender && !is_covering(&write)).then_some((origin, write))
+                || (self.has_lost(first, (write.stamp, origin))
+                    && self.writes_of(first).any(covers));
+            // A reset outlasts the writes that follow it, but does not conflict with them.
+            (is_contender && !is_covering(&write) && !write.is_reset()).then_some((origin, write))
         })
     }
 
@@ -113,12 +123,21 @@ impl Map {
         let mut lost = NewestSiblings::default();
         let mut winner: Option<Sibling<'_>> = None;
         let mut has_value = false;
+        let receipts = self.receipts_of(first);
         for (origin, mut write) in self.contenders(first) {
             if self.is_dead(&write) {
                 write.value = None;
             }
             has_value |= write.value.is_some();
-            let sibling = Sibling { origin, write };
+            let rest = match receipts.remainder(origin, &write) {
+                Remainder::After(_, rest) => Some(rest),
+                Remainder::Whole | Remainder::Nothing => None,
+            };
+            let sibling = Sibling {
+                origin,
+                write,
+                rest,
+            };
             if write.policy != Policy::LastWriteWins {
                 standing.add(sibling);
             } else if winner.is_none_or(|winner| winner.at() < sibling.at()) {
@@ -149,6 +168,8 @@ fn differs(old: Option<&Value>, new: Option<&Value>) -> bool {
 struct Sibling<'a> {
     origin: Origin,
     write: Write<'a>,
+    /// What a delete has left of it, if it is a reduced subtotal.
+    rest: Option<i64>,
 }
 
 impl Sibling<'_> {
@@ -175,7 +196,7 @@ impl<'a> NewestSiblings<'a> {
         let version = |sibling: &Sibling<'_>| Version {
             writer: sibling.origin.id,
             stamp: sibling.write.stamp,
-            value: sibling.write.value.and_then(|value| Value::new(value).ok()),
+            value: (sibling.write.value).map(|value| Value::from_map(value, sibling.rest)),
         };
         self.0.iter().map(version).collect()
     }

@@ -1,0 +1,305 @@
+//! Deleting, expiring and restoring counters that are in use.
+
+use conformance::sim::Durability;
+use conformance::sim::network::Delay;
+use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, key, value};
+use gossip_core::{AtomicBatch, Capability, Command, CommandError, Event, Policy};
+
+fn add(cluster: &mut Cluster, number: usize, by: i64) {
+    let key = key("hits");
+    cluster.command(number, Command::Add { key, by });
+}
+
+fn add_for_a_minute(cluster: &mut Cluster, number: usize, by: i64) -> Result<(), CommandError> {
+    cluster.ask(number, Command::add_with_ttl(key("hits"), by, MINUTE))
+}
+
+/// What each node reads after the cluster has healed.
+fn totals(cluster: &mut Cluster) -> Vec<Option<i64>> {
+    cluster.heal();
+    cluster.pass(10 * SECOND);
+    let total = |number| cluster.node(number).get(&key("hits"))?.total;
+    cluster.numbers().map(total).collect()
+}
+
+/// Three nodes. The last has counted a million, and then one more while it is cut off.
+fn with_racing_increment() -> Cluster {
+    let options = Cluster::of(3).disks(Durability::Synced);
+    let options = options.config(|config| {
+        config.remove_after = 3 * MINUTE;
+        config.gc_grace = 4 * MINUTE;
+    });
+    let mut cluster = options.form();
+    add(&mut cluster, 2, 1_000_000);
+    cluster.pass(SECOND);
+    cluster.isolate([2]);
+    add(&mut cluster, 2, 1);
+    cluster
+}
+
+#[test]
+fn no_delete_of_a_busy_counter_is_undone() {
+    let mut cluster = Cluster::of(3).delay(Delay::constant(10 * MILLI)).form();
+    for period in 0..20 {
+        for writer in [0, 1] {
+            add(&mut cluster, writer, 1_000_000);
+        }
+        for tick in 0..40 {
+            add(&mut cluster, tick % 2, 1);
+            if tick == 20 {
+                cluster.delete(2, "hits");
+            }
+            cluster.pass(5 * MILLI);
+        }
+        cluster.pass(SECOND);
+        for number in cluster.numbers() {
+            let total = cluster.node(number).count(&key("hits"));
+            assert!((20..30).contains(&total), "period {period}: {total}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_racing_increment_stays_reduced_after_restarts_and_the_collection_of_the_delete() {
+    let mut cluster = with_racing_increment();
+    cluster.delete(0, "hits");
+    cluster.delete(1, "hits");
+    add(&mut cluster, 0, 10);
+    cluster.restart(2);
+    assert_eq!(totals(&mut cluster), [Some(11); 3]);
+    for _ in 0..3 {
+        cluster.pass(5 * MINUTE);
+        cluster.restart(1);
+        assert_eq!(totals(&mut cluster), [Some(11); 3]);
+    }
+    cluster.delete(1, "hits");
+    cluster.pass(6 * MINUTE);
+    assert_eq!(cluster.node(0).map().held().count(), 0);
+}
+
+#[test]
+fn a_put_over_a_counter_brings_no_old_total_back() {
+    for in_batch in [false, true] {
+        let mut cluster = with_racing_increment();
+        let batch = AtomicBatch::new().put_with(key("hits"), value("50"), Policy::Merge, None);
+        let put = Command::Put {
+            key: key("hits"),
+            value: value("50"),
+            policy: Policy::Merge,
+            lifetime: None,
+        };
+        cluster.command(0, if in_batch { Command::batch(batch) } else { put });
+        assert_eq!(totals(&mut cluster), [Some(51); 3]);
+    }
+
+    let mut cluster = with_racing_increment();
+    cluster.put(0, "hits", "closed");
+    totals(&mut cluster);
+    let siblings = cluster.node(1).siblings(&key("hits"));
+    let mut values: Vec<_> = siblings.iter().map(|it| it.to_value()).collect();
+    values.sort_by_key(gossip_core::Value::len);
+    assert_eq!(values, [value("1"), value("closed")]);
+}
+
+fn put_start_value(cluster: &mut Cluster, number: usize, start: &str) {
+    let put = Command::Put {
+        key: key("hits"),
+        value: value(start),
+        policy: Policy::Merge,
+        lifetime: None,
+    };
+    cluster.command(number, put);
+}
+
+#[test]
+fn a_put_over_a_start_value_is_exact_and_is_one_change() {
+    let mut cluster = Cluster::of(3).form();
+    put_start_value(&mut cluster, 2, "1000");
+    cluster.pass(SECOND);
+    cluster.isolate([2]);
+    add(&mut cluster, 2, -1);
+    put_start_value(&mut cluster, 0, "50");
+    assert_eq!(totals(&mut cluster), [Some(49); 3]);
+    let is_removal = |event: &Event| matches!(event, Event::MapChanged { new: None, .. });
+    assert_eq!(cluster.count_events(is_removal), 0);
+}
+
+#[test]
+fn a_later_increment_does_not_hide_a_plain_put_or_show_the_deleted_total() {
+    let mut cluster = with_racing_increment();
+    cluster.put(0, "hits", "closed");
+    cluster.pass(SECOND);
+    add(&mut cluster, 2, 1);
+    assert_eq!(totals(&mut cluster), [None; 3]);
+    assert_eq!(cluster.node(1).get(&key("hits")).unwrap().value, b"closed");
+    let conflicts_with = |wanted: &'static [u8]| {
+        cluster.count_events(|event| match event {
+            Event::Conflict { standing, .. } => {
+                let mut values = standing.iter().flat_map(|it| &it.value);
+                values.any(|it| it.as_bytes() == wanted)
+            }
+            _ => false,
+        })
+    };
+    assert!(conflicts_with(b"2") > 0);
+    assert_eq!(conflicts_with(b"1000002"), 0);
+}
+
+#[test]
+fn resets_are_renewed_after_a_time_with_a_member_of_the_last_release() {
+    let resets = |cluster: &Cluster| {
+        let held = cluster.node(1).map().held();
+        held.filter(|(_, write)| write.is_reset()).count()
+    };
+    let mut cluster = with_racing_increment();
+    cluster.delete(0, "hits");
+    assert_eq!(totals(&mut cluster), [Some(1); 3]);
+    cluster.restart_without(1, &[Capability::ExpiringCounters]);
+    cluster.pass(5 * SECOND);
+    assert_eq!(resets(&cluster), 1);
+    cluster.restart_without(1, &[]);
+    assert_eq!(totals(&mut cluster), [Some(1); 3]);
+    assert!((2..=3).contains(&resets(&cluster)));
+}
+
+#[test]
+fn a_restore_stays_exact_if_the_old_host_overfills_the_map() {
+    let keys = || (0..300).map(|number| key(&format!("hits/{number}")));
+    let options = Cluster::of(1).spare(1);
+    let mut cluster = options.config(|config| config.max_map = 30_000).form();
+    cluster.isolate([1]);
+    cluster.start(1);
+    for key in keys() {
+        cluster.command(
+            0,
+            Command::Add {
+                key: key.clone(),
+                by: 10,
+            },
+        );
+        let receipts = cluster.node(0).counter_receipts(&key);
+        cluster.command(
+            1,
+            Command::ImportReceipts {
+                key: key.clone(),
+                receipts,
+            },
+        );
+        cluster.command(1, Command::Add { key, by: 10 });
+    }
+    cluster.heal();
+    cluster.pass(30 * SECOND);
+    for number in [0, 1] {
+        assert!(cluster.node(number).map().collected() > 0);
+        assert!(keys().all(|key| cluster.node(number).count(&key) == 10));
+    }
+}
+
+#[test]
+fn a_deleted_counter_does_not_conflict_with_the_next_value() {
+    let mut cluster = Cluster::of(2).form();
+    add(&mut cluster, 0, 1);
+    cluster.pass(SECOND);
+    cluster.delete(1, "hits");
+    cluster.pass(SECOND);
+    cluster.put(0, "hits", "text");
+    cluster.pass(SECOND);
+    cluster.put(1, "hits", "more");
+    cluster.pass(SECOND);
+    assert_eq!(cluster.node(0).get(&key("hits")).unwrap().value, b"more");
+    assert_eq!(
+        cluster.count_events(|it| matches!(it, Event::Conflict { .. })),
+        0
+    );
+}
+
+#[test]
+fn a_counter_with_a_ttl_covers_a_fixed_window() {
+    let mut cluster = Cluster::of(3).form();
+    for _ in 0..2 {
+        add_for_a_minute(&mut cluster, 0, 1).unwrap();
+        cluster.pass(20 * SECOND);
+        add_for_a_minute(&mut cluster, 0, 2).unwrap();
+        add_for_a_minute(&mut cluster, 1, 4).unwrap();
+        cluster.pass(20 * SECOND);
+        add(&mut cluster, 2, 8);
+        assert_eq!(totals(&mut cluster), [Some(15); 3]);
+        cluster.pass(2 * SECOND);
+        assert_eq!(totals(&mut cluster), [None; 3], "62 s after the first");
+    }
+    add(&mut cluster, 1, 16);
+    cluster.pass(2 * MINUTE);
+    let refused = add_for_a_minute(&mut cluster, 0, 1);
+    assert_eq!(refused, Err(CommandError::CounterNeverExpires));
+    assert_eq!(totals(&mut cluster), [Some(16); 3]);
+}
+
+#[test]
+fn a_delete_of_an_expiring_counter_is_exact_too() {
+    let mut cluster = Cluster::of(3).form();
+    add_for_a_minute(&mut cluster, 2, 1000).unwrap();
+    cluster.pass(SECOND);
+    cluster.isolate([2]);
+    add_for_a_minute(&mut cluster, 2, 1).unwrap();
+    cluster.delete(0, "hits");
+    assert_eq!(totals(&mut cluster), [Some(1); 3]);
+    cluster.pass(MINUTE);
+    assert_eq!(totals(&mut cluster), [None; 3]);
+}
+
+#[test]
+fn no_receipt_or_ttl_is_written_until_the_last_member_is_upgraded() {
+    let mut cluster = Cluster::of(3).form();
+    cluster.restart_without(2, &[Capability::ExpiringCounters]);
+    cluster.pass(2 * SECOND);
+    let refused = add_for_a_minute(&mut cluster, 0, 1).unwrap_err();
+    assert!(
+        refused
+            .to_string()
+            .starts_with("member n2 does not support")
+    );
+    add(&mut cluster, 0, 1);
+    cluster.pass(SECOND);
+    assert!(cluster.node(1).counter_receipts(&key("hits")).is_empty());
+    let has_context = |(_, write): (_, gossip_core::replica::Write<'_>)| !write.context.is_empty();
+    assert!(!cluster.node(1).map().held().any(has_context));
+    cluster.delete(1, "hits");
+    assert!(!cluster.node(1).map().held().any(|(_, it)| it.is_reset()));
+
+    cluster.restart_without(2, &[]);
+    cluster.pass(2 * SECOND);
+    add_for_a_minute(&mut cluster, 0, 5).unwrap();
+    assert_eq!(totals(&mut cluster), [Some(5); 3]);
+}
+
+#[test]
+fn a_restore_counts_each_increment_once_when_an_old_host_returns() {
+    let mut cluster = Cluster::of(3).spare(1).disks(Durability::Synced).form();
+    for (number, by) in [(0, 500), (1, 300), (2, 200)] {
+        add(&mut cluster, number, by);
+    }
+    cluster.pass(SECOND);
+    let receipts = cluster.node(0).counter_receipts(&key("hits"));
+    let import = Command::ImportReceipts {
+        key: key("hits"),
+        receipts,
+    };
+    let before = cluster.node(1).map().summary();
+    cluster.command(1, import.clone());
+    assert_eq!(cluster.node(1).map().summary(), before, "it has all that");
+    add(&mut cluster, 2, 7);
+    cluster.pass(SECOND);
+
+    cluster.isolate([3]);
+    cluster.start(3);
+    cluster.command(3, import);
+    add(&mut cluster, 3, 1000);
+    assert_eq!(totals(&mut cluster), [Some(1007); 4]);
+
+    let damaged = Command::ImportReceipts {
+        key: key("hits"),
+        receipts: vec![1; 20],
+    };
+    assert_eq!(cluster.ask(0, damaged), Err(CommandError::InvalidReceipts));
+}

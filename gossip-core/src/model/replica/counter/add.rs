@@ -1,0 +1,177 @@
+//! Increments: the next subtotal of this replica, with its base and its expiry (rules M29c, M30).
+
+use alloc::string::{String, ToString};
+
+use super::marks::{Part, Progress, Remainder};
+use crate::base::hlc::Stamp;
+use crate::base::key_value::{Key, Policy};
+use crate::base::origin::Origin;
+use crate::model::replica::local::put::Put;
+use crate::model::replica::map::Map;
+use crate::model::replica::storage::slab::WriteSlot;
+use crate::model::replica::write::{DotList, Replaces};
+
+/// A change of a counter.
+#[derive(Clone, Copy, Debug)]
+pub struct Increment {
+    /// The amount, which may be negative.
+    pub by: i64,
+    /// The TTL in milliseconds that a new counter gets. An existing one keeps its expiry.
+    pub lifetime: Option<u64>,
+}
+
+/// Why an increment is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AddError {
+    /// The key holds another kind of value.
+    NoCounter,
+    /// The increment has a TTL, but a part of the counter has none.
+    NeverExpires,
+    /// The subtotal would expire, which needs [receipt limits](Map::set_receipt_limits).
+    CannotExpire,
+}
+
+/// The write that an increment results in.
+#[derive(Debug)]
+pub struct Addition {
+    increment: Increment,
+    /// The stamp, log and version for which it was planned.
+    position: (Stamp, Origin, u64),
+    subtotal: String,
+    lifetime: Option<u64>,
+    dots: DotList,
+    /// The version of the receipt that becomes the base, and what that removes from the subtotal.
+    rebase: Option<(u64, i64)>,
+}
+
+impl Addition {
+    /// The new subtotal.
+    pub(crate) fn put(&self) -> Put<'_> {
+        Put {
+            lifetime: self.lifetime,
+            ..Put::value(self.subtotal.as_bytes(), Policy::Merge)
+        }
+    }
+
+    pub(in crate::model::replica) const fn dots(&self) -> &DotList {
+        &self.dots
+    }
+}
+
+/// What an increment continues from.
+struct Start {
+    value: i64,
+    base: Progress,
+    /// When the value expires, in Unix milliseconds.
+    expiry: Option<u64>,
+    /// As in [`Addition`].
+    rebase: Option<(u64, i64)>,
+}
+
+impl Map {
+    /// Works out the write of an increment at `stamp`. O(writes of the key).
+    ///
+    /// # Errors
+    /// [`AddError`] if the increment is refused.
+    pub fn plan_addition(
+        &self,
+        stamp: Stamp,
+        key: &Key,
+        increment: Increment,
+    ) -> Result<Addition, AddError> {
+        let now = stamp.time().as_millis();
+        let version = self.known(self.own).saturating_add(1);
+        let first = self.first_of(key.as_str().as_bytes());
+        let (mut is_permanent, mut latest_expiry) = (false, None);
+        if let Some(first) = first {
+            let sum = self.visit_readable(first, &mut |part| match part.expires_at {
+                Some(at) => latest_expiry = latest_expiry.max(Some(at.as_millis())),
+                None => is_permanent = true,
+            });
+            sum.saturated().ok_or(AddError::NoCounter)?;
+        }
+        if is_permanent && increment.lifetime.is_some() {
+            return Err(AddError::NeverExpires);
+        }
+        let start = first.and_then(|first| self.own_start(first, now));
+        let start = start.unwrap_or_else(|| {
+            let inherited = latest_expiry.filter(|at| *at > now && !is_permanent);
+            Start {
+                value: 0,
+                base: Progress::before(version),
+                expiry: inherited.or(increment.lifetime.map(|ttl| now.saturating_add(ttl))),
+                rebase: None,
+            }
+        });
+        let mut dots = first.map(|it| self.context_beside(it)).unwrap_or_default();
+        if self.receipt_limits.is_some() {
+            dots.push(start.base.to_base_mark(self.own));
+        } else if start.expiry.is_some() {
+            return Err(AddError::CannotExpire);
+        }
+        Ok(Addition {
+            increment,
+            position: (stamp, self.own, version),
+            subtotal: start.value.saturating_add(increment.by).to_string(),
+            lifetime: start.expiry.map(|at| at.saturating_sub(now)),
+            dots,
+            rebase: start.rebase,
+        })
+    }
+
+    /// This replica's share of a counter, unless that has expired by `now` or was deleted.
+    fn own_start(&self, first: WriteSlot, now: u64) -> Option<Start> {
+        let log = self.logs.slot(self.own);
+        let mut own = (self.writes.siblings(first))
+            .filter(|(_, held)| Some(held.log) == log)
+            .map(|(_, held)| held.write());
+        let (part, expiry) = match own.find(|write| write.value.is_some()) {
+            Some(write) if self.is_dead(&write) => return None,
+            Some(write) => (Part::of(self.own, &write)?, write.dies_at()),
+            // Peers that had removed this node may have folded its subtotal.
+            None => (self.folded_part(first, self.own)?, None),
+        };
+        if expiry.is_some_and(|at| at <= now) {
+            return None;
+        }
+        let (value, base, rebase) = match self.receipts_of(first).remainder_of(self.own, part) {
+            Remainder::Nothing => return None,
+            Remainder::Whole => {
+                let base = part.base.unwrap_or(Progress::before(part.version));
+                (part.value, base, None)
+            }
+            Remainder::After(seen, value) => {
+                let removed = part.value.wrapping_sub(value);
+                (value, seen, Some((seen.version, removed)))
+            }
+        };
+        Some(Start {
+            value,
+            base,
+            expiry,
+            rebase,
+        })
+    }
+
+    /// Makes a planned increment at `stamp`, and returns its version. Only the own log may have
+    /// been reopened since it was planned.
+    ///
+    /// # Errors
+    /// [`AddError`] if the writes that have yet to move from an earlier own log refuse it.
+    pub fn add(&mut self, stamp: Stamp, key: &Key, planned: Addition) -> Result<u64, AddError> {
+        let name = key.as_str().as_bytes();
+        let was_retiring = self.retiring.is_some();
+        self.move_retiring_key(name);
+        let position = (stamp, self.own, self.known(self.own).saturating_add(1));
+        let addition = match was_retiring || planned.position != position {
+            true => self.plan_addition(stamp, key, planned.increment)?,
+            false => planned,
+        };
+        let (key, put) = ((name, self.writes.find(name)), addition.put());
+        let version = self.append(stamp, key, put, Replaces::Own, &addition.dots, None);
+        if let Some((upto, removed)) = addition.rebase {
+            self.reduce_confirmed_subtotal(name, upto, removed);
+        }
+        Ok(version)
+    }
+}
