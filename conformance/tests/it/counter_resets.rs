@@ -164,6 +164,30 @@ fn resets_are_renewed_after_a_time_with_a_member_of_the_last_release() {
 }
 
 #[test]
+fn restarts_renew_a_reset_once_in_case_they_have_ended_an_upgrade() {
+    let mut cluster = with_racing_increment();
+    cluster.delete(0, "hits");
+    totals(&mut cluster);
+    for _ in 0..4 {
+        cluster.restart(1);
+        assert_eq!(totals(&mut cluster), [Some(1); 3]);
+        let held = cluster.node(0).map().held();
+        assert_eq!(held.filter(|(_, write)| write.is_reset()).count(), 2);
+    }
+}
+
+#[test]
+fn a_second_delete_is_exact_although_the_writer_has_only_seen_the_first() {
+    let mut cluster = with_racing_increment();
+    cluster.delete(0, "hits");
+    assert_eq!(totals(&mut cluster), [Some(1); 3]);
+    cluster.isolate([2]);
+    cluster.delete(1, "hits");
+    add(&mut cluster, 2, 10);
+    assert_eq!(totals(&mut cluster), [Some(10); 3]);
+}
+
+#[test]
 fn a_restore_stays_exact_if_the_old_host_overfills_the_map() {
     let keys = || (0..300).map(|number| key(&format!("hits/{number}")));
     let options = Cluster::of(1).spare(1);
@@ -190,8 +214,8 @@ fn a_restore_stays_exact_if_the_old_host_overfills_the_map() {
     }
     cluster.heal();
     cluster.pass(30 * SECOND);
+    assert!((0..2).any(|number| cluster.node(number).map().collected() > 100));
     for number in [0, 1] {
-        assert!(cluster.node(number).map().collected() > 0);
         assert!(keys().all(|key| cluster.node(number).count(&key) == 10));
     }
 }

@@ -87,6 +87,10 @@ pub(crate) fn now_ms() -> u64 {
     UnixTime::from(SystemTime::now()).as_millis()
 }
 
+fn is_integer(value: &[u8]) -> bool {
+    str::from_utf8(value).is_ok_and(|text| text.parse::<i64>().is_ok())
+}
+
 /// The lines of a key: its newest value or its total, then each older sibling that differs.
 pub(crate) fn export_lines(
     node: &Node,
@@ -106,6 +110,9 @@ pub(crate) fn export_lines(
     let total = newest.total;
     if total.is_some_and(|total| newest.to_value().as_bytes() == total.to_string().as_bytes()) {
         (first.counter, first.value, first.policy) = (total, None, None);
+    }
+    // The next increment of its writer includes a start value, so that needs receipts too.
+    if newest.policy == Policy::Merge && is_integer(newest.value) {
         first.receipts = BASE64.encode(&node.counter_receipts(&key));
     }
     let mut older = Vec::new();
@@ -465,8 +472,8 @@ impl InputLine {
                 return Err("the line has both expires_ms and ttl_s: remove one".into());
             }
         };
-        if self.counter.is_none() && !self.receipts.is_empty() {
-            return Err("only a counter has receipts: remove them".into());
+        if (policy != Policy::Merge || !is_integer(value.as_bytes())) && !self.receipts.is_empty() {
+            return Err("only a counter or its start value has receipts: remove them".into());
         }
         let receipts = BASE64.decode(self.receipts.as_bytes()).ok();
         let receipts = receipts.filter(|it| Node::are_counter_receipts(it));

@@ -107,6 +107,11 @@ fn an_equal_total_of_other_increments_gets_the_receipts_of_the_export() {
     assert_eq!(run(&new, "get hits"), "1000\n");
     assert!(succeeded(&import(&new, &export)).contains("1 unchanged"));
 
+    let start = r#"{"key":"quota","value":"1000","policy":"merge"}"#;
+    assert_eq!(post(&old, "/v1/put", start).0, 200);
+    assert!(exported(&old)[1]["receipts"].is_string());
+    assert!(succeeded(&import(&new, run(&old, "export"))).starts_with("imported 1 key"));
+
     let bare = import(&new, r#"{"key":"bare","counter":1}"#);
     assert!(stderr(&bare).contains("without receipts is counted twice"));
 }

@@ -20,7 +20,9 @@ pub(super) fn receipt_limits(env: &Env, members: &Members) -> Option<ReceiptLimi
 /// them. They exist if that member was away, was not yet known or had been rolled back.
 #[derive(Debug, Default)]
 pub(crate) enum AfterUpgrade {
+    /// The last such member may have been upgraded while this node was stopped.
     #[default]
+    Started,
     Done,
     /// The pass has been waiting for this many rounds since the last such member was seen.
     Waiting(RenewalPass, u32),
@@ -40,6 +42,7 @@ impl AfterUpgrade {
             return;
         }
         match self {
+            Self::Started => *self = Self::Waiting(map.begin_renewals().without_reminders(), 0),
             Self::Done => {}
             // One node goes first, so that the others find its reminders and write none.
             Self::Waiting(pass, rounds) => {

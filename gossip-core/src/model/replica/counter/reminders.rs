@@ -38,6 +38,15 @@ struct Renewal {
 pub(crate) struct RenewalPass {
     until: UnixTime,
     last: Option<Tombstone>,
+    skips_reminders: bool,
+}
+
+impl RenewalPass {
+    /// The same pass for deletes only. However often that is repeated, it renews each once.
+    pub(crate) const fn without_reminders(mut self) -> Self {
+        self.skips_reminders = true;
+        self
+    }
 }
 
 impl Map {
@@ -115,6 +124,7 @@ impl Map {
         RenewalPass {
             until: self.wall,
             last: None,
+            skips_reminders: false,
         }
     }
 
@@ -125,7 +135,10 @@ impl Map {
             let Some(next) = tombstones.next_delete(pass.last, pass.until.as_millis()) else {
                 return false;
             };
-            if !self.renew_receipts(next.slot(), Collection::Due) {
+            let held = self.writes.get(next.slot());
+            let is_reminder = held.is_some_and(|it| it.write().replaces == Replaces::Context);
+            let is_skipped = pass.skips_reminders && is_reminder;
+            if !is_skipped && !self.renew_receipts(next.slot(), Collection::Due) {
                 break;
             }
             pass.last = Some(next);
