@@ -348,7 +348,11 @@ impl World {
         let is_message = matches!(command, Command::Send { .. } | Command::SendAcked { .. });
         let message = is_message.then(|| command.clone());
         let is_late = !host.lag.is_zero() || !host.turn_period.is_zero();
+        let counting = Counting::of(&command, node);
         let map_keys = match &command {
+            Command::Add { key, .. } | Command::AddWithTtl { key, .. } if counting.is_some() => {
+                vec![key]
+            }
             Command::Put { key, .. } | Command::Delete { key } | Command::Resolve { key, .. } => {
                 vec![key]
             }
@@ -365,7 +369,6 @@ impl World {
             }
             _ => None,
         };
-        let counting = Counting::of(&command, node);
         let accepted = give(node, instant, Input::Command(command));
         if let (Ok(()), Some(counting)) = (accepted, counting) {
             self.inspector.counters.wrote(node, counting);
