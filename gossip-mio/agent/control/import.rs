@@ -183,7 +183,8 @@ impl Control {
         let key = record.key.clone();
         // These come first, because they can lower the total that the difference starts from.
         let receipts = std::mem::take(&mut record.receipts);
-        if !receipts.is_empty() {
+        let has_receipts = !receipts.is_empty();
+        if has_receipts {
             let key = key.clone();
             self.handle
                 .command(Command::ImportReceipts { key, receipts })?;
@@ -191,7 +192,10 @@ impl Control {
         let Some(command) = self.command_for(&record) else {
             return Ok(());
         };
-        let is_total = record.counter.is_some() && matches!(command, Command::Put { .. });
+        // Releases without receipts wrote `counter` with an expiry for a start value with a TTL.
+        let is_counter =
+            record.counter.is_some() && (has_receipts || record.expiry == Expiry::Never);
+        let is_total = is_counter && matches!(command, Command::Put { .. });
         self.handle.command(command)?;
         if !is_total || record.expiry.has_passed() {
             return Ok(());

@@ -93,7 +93,8 @@ fn counters_reach_any_total_and_expired_keys_are_skipped() {
     );
     let lines = exported(&a);
     assert_eq!(lines[1]["value"], "007");
-    assert_eq!(lines[2]["counter"], 3);
+    // Without receipts, a total that expires becomes a start value.
+    assert!(lines[2]["value"] == "3" && lines[2]["policy"] == "merge");
     assert!(lines[2]["expires_ms"].is_u64());
 }
 
