@@ -166,6 +166,7 @@ impl Map {
         let write = Write::parse(&bytes)?;
         let (version, dies) = (write.version, write.dies_at());
         let (has_value, size) = (write.value.is_some(), bytes.len());
+        self.has_had_merge_writes |= write.policy == Policy::Merge;
         self.has_had_counters = self.has_had_counters || self.is_of_counter(log, &write);
         if !is_reserved(write.key) {
             self.logs.mark_shared(log, version);

@@ -4,7 +4,7 @@
 use alloc::boxed::Box;
 
 use super::budget::DEFAULT_STEP_BUDGET;
-use super::counter::resets::ReceiptLimits;
+use super::counter::marks::ReceiptLimits;
 use super::delta::died::RecentDeaths;
 use super::delta::merge::Merge;
 use super::delta::sync_state::SyncState;
@@ -67,6 +67,8 @@ pub struct Map {
     pub(super) garbage: Garbage,
     pub(super) trim: ContextTrim,
     pub(super) has_had_counters: bool,
+    /// If not, no put needs to look for a counter or its start value.
+    pub(super) has_had_merge_writes: bool,
 
     // What the application and the store have yet to see.
     pub(super) changes: ChangeQueue,
@@ -106,6 +108,7 @@ impl Map {
             garbage: Garbage::default(),
             trim: ContextTrim::default(),
             has_had_counters: false,
+            has_had_merge_writes: false,
             changes: ChangeQueue::new(changes),
             watches: KeyWatches::default(),
             section_watches: SectionWatches::default(),

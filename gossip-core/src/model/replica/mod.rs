@@ -100,11 +100,12 @@ mod tests;
 
 pub use crate::base::origin::{MAX_CONFLICT_VERSIONS, Origin, Version};
 pub use counter::add::{AddError, Addition, Increment};
+pub use counter::marks::ReceiptLimits;
 #[cfg(feature = "map")]
 pub(crate) use counter::pass::is_large_group;
 pub use counter::pass::{FoldPass, FoldPermit, FoldRules, Writer};
 pub(crate) use counter::reminders::RenewalPass;
-pub use counter::resets::{ReceiptLimits, are_receipts};
+pub use counter::resets::are_receipts;
 #[cfg(feature = "map")]
 pub(crate) use delta::abridged::{AbridgedMark, VectorScope};
 pub use delta::chunk::{ChunkEnd, ChunkHead, Cursor, DeltaPiece, LiveSegment, read_chunk};

@@ -6,10 +6,10 @@ use super::marks::{Part, Progress, Remainder};
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy};
 use crate::base::origin::Origin;
-use crate::model::replica::local::put::Put;
+use crate::model::replica::local::put::{Overwrite, Put, encoded_size, max_size};
 use crate::model::replica::map::Map;
 use crate::model::replica::storage::slab::WriteSlot;
-use crate::model::replica::write::{DotList, Replaces};
+use crate::model::replica::write::{CausalContext, DotList, Replaces};
 
 /// A change of a counter.
 #[derive(Clone, Copy, Debug)]
@@ -51,10 +51,6 @@ impl Addition {
             lifetime: self.lifetime,
             ..Put::value(self.subtotal.as_bytes(), Policy::Merge)
         }
-    }
-
-    pub(in crate::model::replica) const fn dots(&self) -> &DotList {
-        &self.dots
     }
 }
 
@@ -117,6 +113,35 @@ impl Map {
             dots,
             rebase: start.rebase,
         })
+    }
+
+    /// Like [`overwrite`](Self::overwrite), for an increment.
+    pub(crate) fn overwrite_by(
+        &self,
+        stamp: Stamp,
+        key: &Key,
+        addition: &Addition,
+    ) -> Option<Overwrite> {
+        let first = self.first_of(key.as_str().as_bytes())?;
+        self.measure(stamp, first, addition.put(), &addition.dots)
+    }
+
+    /// Like [`put_size`](Self::put_size), for an increment.
+    pub(crate) fn addition_size(&self, stamp: Stamp, key: &Key, addition: &Addition) -> usize {
+        let (key, context) = (
+            key.as_str().as_bytes(),
+            CausalContext::encode(&addition.dots),
+        );
+        encoded_size(&self.next_write(stamp, key, addition.put(), &context))
+    }
+
+    /// An upper bound on the size of the write of an increment.
+    pub(crate) fn estimate_addition(key: &Key, addition: &Addition) -> usize {
+        max_size(
+            key.as_str().as_bytes(),
+            addition.put().value,
+            addition.dots.len(),
+        )
     }
 
     /// This replica's share of a counter, unless that has expired by `now` or was deleted.

@@ -3,6 +3,8 @@
 //! Each is one *mark*: a dot in a write's context whose generation no clock reaches. A mark
 //! replaces nothing. It names its writer, so it keeps its meaning if another write copies it.
 
+use core::time::Duration;
+
 use super::fold::{FINGERPRINT_MASK, Fingerprint, fingerprint};
 use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, NodeId};
@@ -23,6 +25,15 @@ const MAX_RECEIPT_VERSION: u64 = u64::MAX >> HOUR_BITS;
 pub(super) const HOUR_MS: u64 = 3_600_000;
 
 type Dot = (Origin, u64);
+
+/// Which receipts a delete keeps besides those of the subtotals that it replaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReceiptLimits {
+    /// How long a subtotal may take to arrive.
+    pub max_age: Duration,
+    /// The number of such receipts.
+    pub max_count: usize,
+}
 
 /// A writer's running sum for a counter, as of one of its versions. Sums wrap around.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -13,7 +13,9 @@ use core::cmp::Reverse;
 use core::time::Duration;
 
 use super::fold::{Fingerprint, Fold, fingerprint};
-use super::marks::{DeleteReceipt, HOUR_MS, Part, Progress, Remainder, hour_of, receipts_in};
+use super::marks::{
+    DeleteReceipt, HOUR_MS, Part, Progress, ReceiptLimits, Remainder, hour_of, receipts_in,
+};
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy};
 use crate::base::origin::Origin;
@@ -22,15 +24,6 @@ use crate::model::replica::local::put::Put;
 use crate::model::replica::map::Map;
 use crate::model::replica::storage::slab::WriteSlot;
 use crate::model::replica::write::{CausalContext, DotList, Replaces, Write};
-
-/// Which receipts a delete keeps besides those of the subtotals that it replaces.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReceiptLimits {
-    /// How long a subtotal may take to arrive.
-    pub max_age: Duration,
-    /// The number of such receipts.
-    pub max_count: usize,
-}
 
 /// The latest receipt of each writer, sorted by writer.
 #[derive(Debug, Default)]
@@ -144,7 +137,7 @@ impl Map {
         stamp: Stamp,
         first: WriteSlot,
     ) -> Option<u64> {
-        let limits = self.receipt_limits?;
+        let limits = self.receipt_limits.filter(|_| self.has_had_merge_writes)?;
         let mut writes = self.writes_of(first);
         if !writes.any(|(origin, write)| self.needs_receipt(origin, &write)) {
             return None;

@@ -7,7 +7,6 @@ use smallvec::SmallVec;
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy, parse_count};
 use crate::base::origin::Origin;
-use crate::model::replica::counter::add::Addition;
 use crate::model::replica::map::Map;
 use crate::model::replica::push::unpushed::BatchStamp;
 use crate::model::replica::section::is_reserved;
@@ -91,14 +90,14 @@ fn add_dot(dots: &mut DotList, (origin, version): (Origin, u64)) {
 }
 
 /// The maximum size of a write whose context has this many dots.
-fn max_size(key: &[u8], value: Option<&[u8]>, dots: usize) -> usize {
+pub(in crate::model::replica) fn max_size(key: &[u8], value: Option<&[u8]>, dots: usize) -> usize {
     dots.saturating_mul(MAX_DOT_BYTES)
         .saturating_add(key.len())
         .saturating_add(value.map_or(0, <[u8]>::len))
         .saturating_add(MAX_WRITE_HEADER_BYTES)
 }
 
-fn encoded_size(value: &impl serde::Serialize) -> usize {
+pub(in crate::model::replica) fn encoded_size(value: &impl serde::Serialize) -> usize {
     postcard::experimental::serialized_size(value).unwrap_or(usize::MAX)
 }
 
@@ -188,17 +187,6 @@ impl Map {
         self.measure(stamp, first, put.plain(), &dots)
     }
 
-    /// Like [`overwrite`](Self::overwrite), for an increment.
-    pub(crate) fn overwrite_by(
-        &self,
-        stamp: Stamp,
-        key: &Key,
-        addition: &Addition,
-    ) -> Option<Overwrite> {
-        let first = self.first_of(key.as_str().as_bytes())?;
-        self.measure(stamp, first, addition.put(), addition.dots())
-    }
-
     /// The encoded size of the write that [`put`](Self::put) would make.
     pub(crate) fn put_size(&self, stamp: Stamp, key: &Key, put: Put<'_>) -> usize {
         let key = key.as_str().as_bytes();
@@ -207,22 +195,13 @@ impl Map {
         encoded_size(&self.next_write(stamp, key, put.plain(), &context))
     }
 
-    /// Like [`put_size`](Self::put_size), for an increment.
-    pub(crate) fn addition_size(&self, stamp: Stamp, key: &Key, addition: &Addition) -> usize {
-        let (key, context) = (
-            key.as_str().as_bytes(),
-            CausalContext::encode(addition.dots()),
-        );
-        encoded_size(&self.next_write(stamp, key, addition.put(), &context))
-    }
-
     /// The bytes by which a write's version grows if `writes` other writes precede it.
     pub(crate) fn version_growth(&self, writes: u64) -> usize {
         let next = self.known(self.own).saturating_add(1);
         encoded_size(&next.saturating_add(writes)).saturating_sub(encoded_size(&next))
     }
 
-    fn next_write<'a>(
+    pub(in crate::model::replica) fn next_write<'a>(
         &self,
         stamp: Stamp,
         key: &'a [u8],
@@ -241,7 +220,7 @@ impl Map {
         }
     }
 
-    fn measure(
+    pub(in crate::model::replica) fn measure(
         &self,
         stamp: Stamp,
         first: WriteSlot,
@@ -279,15 +258,6 @@ impl Map {
         };
         let dots = self.context_of_put(stamp, key, first, put);
         (siblings, max_size(key, value, dots.len()))
-    }
-
-    /// An upper bound on the size of the write of an increment.
-    pub(crate) fn estimate_addition(key: &Key, addition: &Addition) -> usize {
-        max_size(
-            key.as_str().as_bytes(),
-            addition.put().value,
-            addition.dots().len(),
-        )
     }
 
     /// The causal context for a new write of a key whose held writes start at `first`. It also
