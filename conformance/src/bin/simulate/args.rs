@@ -13,6 +13,7 @@ use super::ageing::AgeingArgs;
 use super::backlog::BacklogArgs;
 use super::book::Part;
 use super::choices::{CheckArg, ModeArg, PlaceArg, PolicyArg, Switch};
+use super::handles::HandlesArgs;
 use super::help;
 use super::large_value::LargeValueArgs;
 use super::lifecycle::LifecycleArgs;
@@ -281,6 +282,9 @@ pub(crate) enum Command {
     /// Late loops and a changed admission list, for comparing traces
     #[command(hide = true)]
     Hosting(Common),
+    /// The calls and streams of handles, for comparing traces
+    #[command(hide = true)]
+    Handles(HandlesArgs),
     /// View stability when some links are permanently down
     #[command(after_help = help::LINKS)]
     Links {

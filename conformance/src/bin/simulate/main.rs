@@ -8,6 +8,7 @@ mod choices;
 mod experiment;
 mod explore;
 mod failures;
+mod handles;
 mod help;
 mod large_value;
 mod lifecycle;
@@ -62,6 +63,10 @@ fn main() -> ExitCode {
         }
         Task::Explore(swarm) => explore::explore(swarm),
         Task::Volume(args) => args.run(),
+        Task::Handles(args) => {
+            args.run();
+            true
+        }
         Task::Book(folder, only) => match book::write(folder, only) {
             Ok(()) => true,
             Err(error) => {

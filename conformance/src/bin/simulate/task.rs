@@ -13,6 +13,7 @@ use super::args::{Command, Common, Swarm};
 use super::book::Part;
 use super::choices::{PlaceArg, PolicyArg};
 use super::experiment::Experiment;
+use super::handles::HandlesArgs;
 use super::parse;
 use super::volume::VolumeArgs;
 
@@ -24,6 +25,8 @@ pub(crate) enum Task<'a> {
     Explore(&'a Swarm),
     /// Check the results of millions of operations.
     Volume(&'a VolumeArgs),
+    /// Trace the calls and streams of handles.
+    Handles(&'a HandlesArgs),
     /// Write these figures of the manual to this folder, or all if none is given.
     Book(&'a Path, &'a [Part]),
 }
@@ -41,6 +44,7 @@ impl Command {
         let (scenario, common) = match self {
             Self::Swarm(swarm) => return Task::Explore(swarm),
             Self::Volume(args) => return Task::Volume(args),
+            Self::Handles(args) => return Task::Handles(args),
             Self::Book { folder, only } => return Task::Book(folder, only),
             Self::Join(common) => {
                 let limit = common.seconds(300);
