@@ -5,6 +5,7 @@
 //! - [`Faults`]: non-fatal failures of its socket, resolver and store;
 //! - [`Clock`]: the source of its time;
 //! - [`transport`]: the interface for custom transports, and an in-memory network;
+//! - [`Metric`]: its metrics as data, for a registry;
 //! - [`Durations`]: histograms of event loop lag and of [`Convergence`] times.
 
 mod advertise;
@@ -42,6 +43,7 @@ pub use write_error::WriteError;
 
 #[cfg(feature = "json")]
 pub use crate::host::JsonWatch;
+pub use crate::host::metrics::{Metric, MetricKind, MetricSample};
 pub use crate::host::{
     Blocking, Counter, MapPage, MapView, MapWatch, MemberStateWatch, MemberWithState, Next,
     PageWatch, SharedSet, StateView, StateWatch,

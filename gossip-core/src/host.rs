@@ -40,6 +40,7 @@ mod platform;
 mod prefix_delete;
 mod prefix_watch;
 mod pump;
+mod request_counts;
 mod request_table;
 mod requests;
 mod ring_watch;
@@ -133,13 +134,18 @@ impl Host {
     /// # Errors
     /// As [`Node::handle_command`], or [`CommandError::Stopped`].
     pub fn command(&self, command: Command) -> Result<(), CommandError> {
+        let is_answer = matches!(command, Command::Answer { .. });
         let mut state = self.lock();
         match command {
             Command::Answer { token, payload } if token.asker == state.node.id() => {
-                state.answer_own(token, payload)
+                state.answer_own(token, payload)?;
             }
-            command => state.command(command),
+            command => state.command(command)?,
         }
+        if is_answer {
+            self.request_counts.on_served();
+        }
+        Ok(())
     }
 
     /// Deletes a map key, and returns whether the node held a value for it.

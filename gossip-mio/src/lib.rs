@@ -83,6 +83,7 @@ pub use gossip_core::adapter::{
     NoAgreement, NotReady, NotReplicated, PageWatch, Query, QueryOutcome, RequestError, SendError,
     SpawnError, StateView, StateWatch,
 };
+pub use gossip_core::adapter::{Metric, MetricKind, MetricSample};
 pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
 #[cfg(feature = "store")]
 pub use gossip_store::{Inspection, NotStored, OpenError, Store};

@@ -83,6 +83,7 @@ pub use gossip_core::adapter::{
     StreamStatistics, TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus, TransportKind,
     TransportStats, WriteError, transport,
 };
+pub use gossip_core::adapter::{Metric, MetricKind, MetricSample};
 pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
 pub use gossip_core::placement::Ring;
 pub use gossip_core::{

@@ -3,19 +3,22 @@
 //! No label holds a member name, because the number of series would grow quadratically with the
 //! cluster.
 
+mod list;
 mod text;
 
 use alloc::vec;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use super::request_counts::RequestCounts;
 use super::state::Host;
 use crate::adapter::tls::{TlsCause, TlsStatus};
 use crate::adapter::transport::TransportStats;
 use crate::base::identity::NodeId;
 use crate::node::{Node, Standing, Status};
 
-pub use text::{Metric, count, exposition, float};
+pub use list::{Metric, MetricKind, MetricSample, count, float, merged};
+pub use text::exposition;
 
 /// The number of members that are visited while the node is locked once.
 const MEMBERS_PER_LOCK: usize = 256;
@@ -66,7 +69,7 @@ impl MemberAggregates {
 }
 
 impl Host {
-    /// All samples. Those with the same name are adjacent.
+    /// All metrics, each with a name of its own.
     #[must_use]
     pub fn metrics(&self, tls_status: &TlsStatus) -> Vec<Metric> {
         let gauge = Metric::gauge;
@@ -127,13 +130,28 @@ impl Host {
             Metric::histogram("gossip_loop_lag_seconds", "Delay between a timer's deadline and its handling by the event loop.", self.lag()),
             Metric::histogram("gossip_convergence_seconds", "Time from a change of the member table until an exchange finds a peer with the same table.", self.convergence()),
         ];
-        (host.into_iter().chain(own))
+        let parts = host
+            .into_iter()
+            .chain(own)
             .chain(transport(&self.transport_stats()))
             .chain(tls(tls_status))
-            .chain(histograms.into_iter().flatten())
-            .chain(samples.map(Metric::from))
-            .collect()
+            .chain(requests(&self.request_counts))
+            .chain(histograms)
+            .chain(samples.map(Metric::from_sample));
+        merged(parts)
     }
+}
+
+/// The samples of requests.
+#[rustfmt::skip]
+fn requests(counts: &RequestCounts) -> Vec<Metric> {
+    let mut all = vec![
+        Metric::counter("gossip_requests_served_total", "Requests and queries that the application or agent on this node has answered.", float(counts.served())),
+    ];
+    all.extend(counts.outcomes().map(|(outcome, count)| {
+        Metric::counter("gossip_requests_total", "Requests of the application on this node that have ended, by outcome. An agent makes none.", float(count)).of("outcome", outcome)
+    }));
+    all
 }
 
 /// The samples of the transport. Those that do not apply to it are 0.

@@ -7,6 +7,7 @@
 //! application as the same event, and their answers arrive as the same command.
 
 use alloc::vec::Vec;
+use core::pin::pin;
 use core::task::Poll;
 use core::time::Duration;
 
@@ -345,10 +346,30 @@ impl Host {
         payload: Vec<u8>,
         timeout: Duration,
     ) -> Result<Value, RequestError> {
-        yield_on_error(self.try_request(to, topic, payload, timeout).await).await
+        // Pinned here, because each wrapper that took it by value would hold a copy.
+        let request = pin!(self.try_request(to, topic, payload, timeout));
+        self.counted_request(request).await
     }
 
-    async fn try_request(
+    /// Runs `request`, counts its outcome in `gossip_requests_total`, and yields once if it has
+    /// failed. An operation that adds errors of its own to [`Host::try_request`] runs in here as a
+    /// whole, so that it is counted once and as its caller sees it.
+    ///
+    /// # Errors
+    /// The error of `request`.
+    pub async fn counted_request<T>(
+        &self,
+        request: impl Future<Output = Result<T, RequestError>>,
+    ) -> Result<T, RequestError> {
+        let result = self.request_counts.count(request).await;
+        yield_on_error(result).await
+    }
+
+    /// Like [`Host::request`], but it is not counted, and can fail without yielding.
+    ///
+    /// # Errors
+    /// The reason why there is no answer.
+    pub async fn try_request(
         &self,
         to: NodeId,
         topic: &str,

@@ -15,6 +15,7 @@ use super::leases::{Lease, Leased, Readers};
 use super::lock::{Caller, PriorityLock};
 use super::member_views::MemberViews;
 use super::platform::{Network, Storage};
+use super::request_counts::RequestCounts;
 use super::request_table::Requests;
 use super::router::Router;
 use super::waiters::{Interest, Released, WaiterId, Waiters};
@@ -35,6 +36,7 @@ pub struct Host {
     readers: Arc<Readers<Node>>,
     pub(super) clock: NodeClock,
     local: SocketAddr,
+    pub(super) request_counts: Arc<RequestCounts>,
 }
 
 /// The host's clocks, and the moment from which the node counts time.
@@ -148,6 +150,7 @@ impl Host {
             readers,
             clock,
             local,
+            request_counts: Arc::default(),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 pub(super) use gossip_mio::gossip_core::host::metrics::exposition;
-use gossip_mio::gossip_core::host::metrics::{Metric, count, float};
+use gossip_mio::gossip_core::host::metrics::{Metric, count, float, merged};
 
 use super::Control;
 use crate::api::Timed;
@@ -12,7 +12,7 @@ use crate::output::log;
 use crate::services::diagnosis::conditions::Condition;
 
 impl Control {
-    /// All samples. Those with the same name are adjacent.
+    /// All metrics, each with a name of its own.
     pub(super) fn metrics(&self) -> Vec<Metric> {
         let gauge = Metric::gauge;
         let own_state = self.handle.read(|node| self.own_state_use(node));
@@ -42,8 +42,7 @@ impl Control {
         });
         let delays = self.journal.propagation().map(|(kind, times)| {
             let help = "Time from a remote write until this agent received it, by both wall clocks. Excludes writes from before the join and keys outside --watch-map.";
-            let metrics = Metric::histogram("gossip_propagation_delay_seconds", help, times);
-            metrics.into_iter().map(|metric| metric.of("kind", kind)).collect::<Vec<_>>()
+            Metric::histogram("gossip_propagation_delay_seconds", help, times).of("kind", kind)
         });
         let present = self.diagnosis.conditions();
         let conditions = Condition::ALL.iter().map(|one| {
@@ -51,12 +50,14 @@ impl Control {
             let value = u8::from(present.contains(one));
             gauge("gossip_condition", help, value.into()).of("condition", one.name)
         });
-        (agent.into_iter().chain(self.handle.metric_list()))
+        let parts = agent
+            .into_iter()
+            .chain(self.handle.metric_list())
             .chain(conditions)
             .chain(handlers)
             .chain(dropped_log_lines())
-            .chain(delays.into_iter().flatten())
-            .collect()
+            .chain(delays);
+        merged(parts)
     }
 }
 
@@ -69,18 +70,21 @@ fn dropped_log_lines() -> [Metric; 2] {
 
 /// The response of `/v1/metrics`.
 pub(super) fn list(metrics: &[Metric]) -> Vec<Timed<Sample>> {
-    let object = |metric: &Metric| {
-        let labels = metric.labels.iter();
-        let labels = labels.map(|(label, value)| ((*label).to_owned(), value.as_str().into()));
-        Timed::now(Sample {
-            name: format!("{}{}", metric.name, metric.series),
-            labels: labels.collect(),
-            value: Some(metric.value),
-            kind: metric.kind.to_owned(),
-            help: metric.help.to_owned(),
-        })
-    };
-    metrics.iter().map(object).collect()
+    let mut objects = Vec::new();
+    for metric in metrics {
+        for sample in &metric.samples {
+            let labels = sample.labels.iter();
+            let labels = labels.map(|(label, value)| ((*label).to_owned(), value.as_str().into()));
+            objects.push(Timed::now(Sample {
+                name: format!("{}{}", metric.name, sample.suffix),
+                labels: labels.collect(),
+                value: Some(sample.value),
+                kind: metric.kind.to_string(),
+                help: metric.help.to_owned(),
+            }));
+        }
+    }
+    objects
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ mod blocking;
 mod first_calls;
 mod manual_excerpts;
 mod methods;
+mod metric_list;
 #[cfg(feature = "async")]
 mod nonblocking;
 #[cfg(feature = "store")]

@@ -78,7 +78,7 @@ const fn float(number: u64) -> f64 {
 
 impl Metrics {
     /// All counters and gauges with their names and help texts, for a metrics library. A handle's
-    /// `prometheus` method renders these and more as text.
+    /// `metric_list` method returns these and more.
     pub fn samples(&self) -> impl Iterator<Item = Sample> + use<> {
         // Destructure without `..`, so that a new field is a compile error here.
         let Self {
