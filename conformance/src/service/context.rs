@@ -70,7 +70,7 @@ pub(super) fn enter<T>(now: Time, node: Option<usize>, code: impl FnOnce() -> T)
         assert!(
             !message.contains("Tokio 1.x") && !message.contains("`spawn_local`"),
             "the simulator has no tokio runtime: replace tokio::time with Handle::sleep and \
-             Handle::timeout, tokio::spawn with tokio::join! or FuturesUnordered, and sockets with \
+             Handle::timeout, tokio::spawn with tokio::join! or a Spawner, and sockets with \
              Handle::request (tokio reported: {message})"
         );
         resume_unwind(panic)

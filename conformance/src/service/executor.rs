@@ -11,6 +11,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::context;
 use super::platform::lock;
+use super::spawner::{Spawned, Spawner};
 use crate::sim::{Time, pick};
 
 pub(super) type Task = Pin<Box<dyn Future<Output = ()>>>;
@@ -25,6 +26,9 @@ pub(super) struct Executor {
     /// The nodes whose tasks are not polled.
     pub(super) paused: BTreeSet<usize>,
     spawned: u64,
+    /// The spawner of each node's latest process.
+    spawners: BTreeMap<usize, Spawner>,
+    incoming: Spawned,
     rng: ChaCha8Rng,
 }
 
@@ -66,7 +70,29 @@ impl Executor {
             ready: Arc::default(),
             paused: BTreeSet::new(),
             spawned: 0,
+            spawners: BTreeMap::new(),
+            incoming: Arc::default(),
             rng,
+        }
+    }
+
+    /// Begins a new process on a node, and returns its spawner.
+    pub(super) fn begin_process(&mut self, node: usize) -> Spawner {
+        let spawner = Spawner::new(node, Arc::clone(&self.incoming));
+        self.spawners.insert(node, spawner.clone());
+        spawner
+    }
+
+    /// Runs code of a node's latest process.
+    pub(super) fn enter<T>(&self, now: Time, node: usize, code: impl FnOnce() -> T) -> T {
+        let spawner = self.spawners.get(&node).expect("the node has been started");
+        spawner.enter(now, code)
+    }
+
+    fn adopt_incoming(&mut self) {
+        let incoming = core::mem::take(&mut *lock(&self.incoming));
+        for (node, task) in incoming {
+            self.spawn(node, task);
         }
     }
 
@@ -83,14 +109,23 @@ impl Executor {
         self.tasks.contains_key(&task)
     }
 
-    /// Drops the tasks of a node.
-    pub(super) fn kill(&mut self, node: usize) {
-        context::without_logging(|| self.tasks.retain(|id, _| id.0 != node));
+    /// Ends a node's process, and drops its tasks except for `spared`.
+    pub(super) fn kill(&mut self, node: usize, spared: Option<TaskId>) {
+        // This comes first, because a destructor may spawn.
+        if let Some(spawner) = self.spawners.get(&node) {
+            spawner.close();
+        }
+        self.adopt_incoming();
+        context::without_logging(|| {
+            self.tasks
+                .retain(|id, _| id.0 != node || Some(*id) == spared);
+        });
         self.paused.remove(&node);
     }
 
     /// Polls one ready task, if there is one, and returns its node.
     pub(super) fn poll_one(&mut self, now: Time) -> Option<usize> {
+        self.adopt_incoming();
         let id = {
             let mut ready = lock(&self.ready);
             let mut runnable = ready.iter().filter(|id| !self.paused.contains(&id.0));
@@ -98,9 +133,11 @@ impl Executor {
             let id = *runnable.nth(pick(&mut self.rng, count))?;
             ready.take(&id)?
         };
-        if let Some((task, waker)) = self.tasks.get_mut(&id) {
+        if let Some((task, waker)) = self.tasks.get_mut(&id)
+            && let Some(spawner) = self.spawners.get(&id.0)
+        {
             let poll = || task.as_mut().poll(&mut Context::from_waker(waker));
-            if context::enter(now, Some(id.0), poll).is_ready() {
+            if spawner.enter(now, poll).is_ready() {
                 self.tasks.remove(&id);
             }
         }

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use gossip_net::{Command, Handle, Key};
 
 use super::checkpoint::contested_keys;
-use super::context::{self, note};
+use super::context::note;
 use super::convergence::{Progress, Wait};
+use super::instance::IntoService;
 use super::options::Options;
 use super::schedule::{Schedule, Step};
 use super::simulation::Simulation;
 use crate::report::Kind;
-use crate::sim::Time;
 
 /// Runs a service under the faults and the schedule that `input` describes, and returns the healed
 /// cluster for the caller to check. Every input is valid, and the same input repeats the same run.
@@ -21,10 +21,12 @@ use crate::sim::Time;
 /// and up to 64 steps once it has formed. The size is raised if `expect` or the seeds need more
 /// nodes. A step lets time pass, or:
 ///
-/// - starts `client` as a task of one node, with that node's handle and one byte of the input;
+/// - starts `client` as a task of one node, with one byte of the input and that node's instance of
+///   the [`Service`](super::Service), or its handle if the service is only a future;
 /// - partitions the network in one or both directions, adds loss, duplication or reordering, or
 ///   heals it;
-/// - crashes, restarts, pauses or resumes a node, makes it leave, or steps its wall clock.
+/// - crashes, [terminates](Simulation::terminate), restarts, pauses or resumes a node, or steps its
+///   wall clock.
 ///
 /// These crashes are silent. If the nodes trust refusals, set [`Options::kills`].
 ///
@@ -52,16 +54,16 @@ use crate::sim::Time;
 ///
 /// # Panics
 /// If a service or a client panics or never waits, or if a node's settings are invalid. Also if the
-/// cluster does not form, a client does not finish or the cluster does not converge within the
-/// [`settle_timeout`](Options::settle_timeout).
+/// cluster does not form, a client or a shutdown does not finish or the cluster does not converge
+/// within the [`settle_timeout`](Options::settle_timeout).
 pub fn fuzz<S, C>(
     input: &[u8],
     mut options: Options,
     service: impl Fn(Handle) -> S + 'static,
-    client: impl Fn(Handle, u8) -> C,
-) -> Simulation
+    client: impl Fn(S::Instance, u8) -> C,
+) -> Simulation<S::Instance>
 where
-    S: Future<Output = ()> + 'static,
+    S: IntoService,
     C: Future<Output = ()> + 'static,
 {
     let Schedule { nodes, seed, steps } = Schedule::read(input, &options);
@@ -75,12 +77,12 @@ where
     let mut clients = Vec::new();
     for step in steps {
         match step {
-            Step::Client(node, _) | Step::Leave(node) if !cluster.handle(node).is_running() => {}
+            Step::Client(node, _) | Step::Leave(node) if !cluster.accepts_clients(node) => {}
             Step::Client(node, byte) => {
-                let (number, handle) = (clients.len() + 1, cluster.handle(node));
-                let call = context::enter(Time::START + cluster.now(), Some(node), || {
+                let (number, instance) = (clients.len() + 1, cluster.service(node));
+                let call = cluster.enter(node, || {
                     note(format_args!("client {number} starts with byte {byte}"));
-                    client(handle, byte)
+                    client(instance, byte)
                 });
                 let task = async move {
                     call.await;
@@ -96,18 +98,14 @@ where
             Step::Crash(node) | Step::Kill(node) => cluster.crash(node),
             Step::Pause(node) => cluster.pause(node),
             Step::Resume(node) => cluster.resume(node),
-            Step::Leave(node) => {
-                if cluster.handle(node).leave().is_ok() {
-                    cluster.record(Some(node), Kind::Fault, "begins to leave");
-                }
-            }
+            Step::Leave(node) => cluster.terminate(node),
             Step::SetClock(node, ahead_ms) => cluster.set_clock(node, ahead_ms),
         }
     }
 
     end_faults(&mut cluster, &options);
     give_up_lost_keys(&mut cluster, &options);
-    let unfinished = |cluster: &Simulation| clients.iter().find(|it| cluster.is_running(it.2));
+    let unfinished = |cluster: &Simulation<_>| clients.iter().find(|it| cluster.is_running(it.2));
     cluster.try_until(timeout, |cluster| unfinished(cluster).is_none());
     if let Some((number, node, _)) = unfinished(&cluster)
         && !options.has_endless_clients
@@ -128,7 +126,7 @@ where
     cluster
 }
 
-fn end_faults(cluster: &mut Simulation, options: &Options) {
+fn end_faults<S>(cluster: &mut Simulation<S>, options: &Options) {
     let nodes = 0..options.configs.len();
     cluster.heal();
     nodes.clone().for_each(|node| cluster.resume(node));
@@ -139,14 +137,38 @@ fn end_faults(cluster: &mut Simulation, options: &Options) {
     });
     for node in nodes {
         cluster.set_clock(node, 0);
-        if !cluster.handle(node).is_running() {
+        if cluster.has_stopped(node) {
             cluster.restart(node);
+        }
+    }
+    finish_shutdowns(cluster, options);
+}
+
+/// Restarts each node once its shutdown has ended, which may need the other nodes to run.
+fn finish_shutdowns<S>(cluster: &mut Simulation<S>, options: &Options) {
+    let timeout = options.settle_timeout;
+    let nodes = 0..options.configs.len();
+    let mut waiting: Vec<_> = nodes.filter(|it| cluster.is_shutting_down(*it)).collect();
+    while let Some(&first) = waiting.first() {
+        let has_progress = cluster.try_until(timeout, |cluster| {
+            waiting.iter().any(|node| cluster.has_stopped(*node))
+        });
+        assert!(
+            has_progress,
+            "the shutdown of n{first} hangs: it has not ended {timeout:?} after the faults"
+        );
+        for node in core::mem::take(&mut waiting) {
+            if cluster.has_stopped(node) {
+                cluster.restart(node);
+            } else {
+                waiting.push(node);
+            }
         }
     }
 }
 
 /// Acts as the operator, for whom a node waits if the crashes have destroyed all copies of a key.
-fn give_up_lost_keys(cluster: &mut Simulation, options: &Options) {
+fn give_up_lost_keys<S>(cluster: &mut Simulation<S>, options: &Options) {
     let waits = |node: &Handle| node.is_running() && !node.readiness().is_ready();
     cluster.try_until(options.settle_timeout, |cluster| {
         !cluster.handles().iter().any(waits)
@@ -165,7 +187,7 @@ fn is_leaving(node: &gossip_core::Node) -> bool {
 }
 
 /// Runs until the cluster has converged, or returns why it has not.
-fn converge(cluster: &mut Simulation, options: &Options) -> Result<(), String> {
+fn converge<S>(cluster: &mut Simulation<S>, options: &Options) -> Result<(), String> {
     let verdict = settle(cluster, options);
     let text = if verdict.is_ok() {
         "converged"
@@ -176,7 +198,7 @@ fn converge(cluster: &mut Simulation, options: &Options) -> Result<(), String> {
     verdict
 }
 
-fn settle(cluster: &mut Simulation, options: &Options) -> Result<(), String> {
+fn settle<S>(cluster: &mut Simulation<S>, options: &Options) -> Result<(), String> {
     let (start, timeout) = (cluster.now(), options.settle_timeout);
     let mut wait = Wait::until(start.saturating_add(timeout));
     // The keys that were contested at every check in the second half of the wait.

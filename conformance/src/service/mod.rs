@@ -22,6 +22,9 @@
 //! assert_eq!(cluster.handle(1).map().counter("seconds").get(), 40);
 //! ```
 //!
+//! A service with methods or shutdown code is started by a function that returns a [`Service`]. One
+//! that spawns tasks uses a [`Spawner`].
+//!
 //! The service must take its time from the handle, and must not depend on threads, sockets, a
 //! particular runtime or the iteration order of a `HashMap`. Tokio's channels, locks and `join!`
 //! work in a plain `#[test]`, and so does `select!` with `biased;`.
@@ -34,13 +37,17 @@ mod convergence;
 mod executor;
 mod exploring;
 mod fuzzing;
+mod instance;
 #[cfg(test)]
 mod kill_tests;
 mod observer;
 mod options;
 mod platform;
+#[cfg(test)]
+mod process_tests;
 mod schedule;
 mod simulation;
+mod spawner;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
@@ -50,6 +57,8 @@ pub use context::{note, virtual_time};
 pub use exploring::{assert_repeats, explain, explore};
 pub use fuzzing::fuzz;
 pub use gossip_net::Handle;
+pub use instance::{IntoService, Service};
 pub use options::Options;
 pub use schedule::mutate;
 pub use simulation::Simulation;
+pub use spawner::Spawner;

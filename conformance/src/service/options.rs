@@ -151,8 +151,8 @@ impl Options {
         self
     }
 
-    /// Sets how long [`fuzz`](super::fuzz) waits for the cluster to form, for its clients to
-    /// finish, and for it to converge. The default is two minutes each.
+    /// Sets how long [`fuzz`](super::fuzz) waits for the cluster to form, for its clients and
+    /// shutdowns to finish, and for it to converge. The default is two minutes each.
     pub const fn settle_timeout(mut self, timeout: Duration) -> Self {
         self.settle_timeout = timeout;
         self

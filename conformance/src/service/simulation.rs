@@ -6,6 +6,7 @@ use core::pin::pin;
 use core::sync::atomic::Ordering::Relaxed;
 use core::task::{Context, Poll, Waker};
 use core::time::Duration;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
 use gossip_net::{Builder, Config, Handle};
@@ -13,6 +14,7 @@ use gossip_net::{Builder, Config, Handle};
 use super::context;
 use super::convergence::{Divergence, Progress, Wait};
 use super::executor::{Executor, Flag, Task, TaskId};
+use super::instance::{IntoService, Service};
 use super::observer::Observer;
 use super::options::{DiskMode, Options};
 use super::platform::{HostClock, Platform, Store, lock};
@@ -38,12 +40,15 @@ const CONDITION_PERIOD: Duration = Duration::from_millis(50);
 ///
 /// A panic on the simulation's thread prints the seed and a timeline of the faults and of the changes
 /// that each node saw. For this, the first simulation wraps the process's panic hook.
-pub struct Simulation {
+///
+/// `S` is the instance of a [`Service`], or the node's handle if the service is only a future.
+pub struct Simulation<S = Handle> {
     seed: u64,
-    service: Box<dyn Fn(Handle) -> Task>,
+    start_service: Box<dyn Fn(Handle) -> Service<S>>,
     executor: Executor,
     platform: Arc<Platform>,
-    hosts: Vec<Host>,
+    hosts: Vec<Host<S>>,
+    disks: Option<DiskMode>,
     faults: u32,
     recorder: Recorder,
     /// The polls since time last advanced, and that time.
@@ -53,61 +58,58 @@ pub struct Simulation {
     wait: RefCell<Option<Wait>>,
 }
 
-struct Host {
+struct Host<S> {
     config: Config,
     clock: HostClock,
     store: Option<Store>,
     starts: u32,
-    /// The handle of its latest process.
-    handle: Option<Handle>,
-    /// `None` once that process has ended.
+    /// Its latest process, which may have ended.
+    process: Option<Process<S>>,
+    /// `None` once the node of that process has stopped.
     observer: Option<Observer>,
 }
 
+struct Process<S> {
+    handle: Handle,
+    instance: S,
+    event_loop: TaskId,
+    phase: Phase,
+}
+
+enum Phase {
+    /// Holds the shutdown code, if the service has any.
+    Serving(Option<Task>),
+    /// The shutdown code runs in this task.
+    Terminating(TaskId),
+    /// The service's tasks are dropped. The node may still be leaving.
+    Exited,
+}
+
 impl Options {
-    /// Starts all nodes, each with an instance of `service`. They have yet to join.
+    /// Starts all nodes. They have yet to join.
+    ///
+    /// Each process calls `service` with its handle. That is an async function, or one that returns
+    /// a [`Service`].
     ///
     /// # Panics
     /// If a node's settings are invalid.
-    pub fn start<F>(self, service: impl Fn(Handle) -> F + 'static) -> Simulation
-    where
-        F: Future<Output = ()> + 'static,
-    {
+    pub fn start<F: IntoService>(
+        self,
+        service: impl Fn(Handle) -> F + 'static,
+    ) -> Simulation<F::Instance> {
         if let Some(advice) = context::runtime_advice() {
             eprintln!("warning: {advice}");
         }
         let (seeds, nodes) = (Seeds::new(self.seed), self.configs.len());
-        let topology = self.topology();
         let mut network = Network::new(seeds, self.delay);
-        network.set_topology(topology.clone());
-        let platform = Platform::new(network);
-        let hosts = self.configs.into_iter().enumerate().map(|(number, node)| {
-            let id = HostId::at(number);
-            let mut config = Config::new(id.name().as_str(), id.address(0));
-            config.node = node;
-            topology.configure(id, &mut config.node);
-            if config.node.seeds.is_empty() {
-                let first = (0..nodes.min(SEED_NODES)).map(|seed| HostId::at(seed).address(0));
-                config.node.seeds = first.collect();
-            }
-            Host {
-                config,
-                clock: HostClock {
-                    platform: Arc::clone(&platform),
-                    ahead_ms: Arc::default(),
-                },
-                store: self.disks.map(Store::new),
-                starts: 0,
-                handle: None,
-                observer: None,
-            }
-        });
+        network.set_topology(self.topology());
         let mut simulation = Simulation {
             seed: self.seed,
-            service: Box::new(move |handle| Box::pin(service(handle))),
+            start_service: Box::new(move |node| service(node.clone()).into_service(node)),
             executor: Executor::new(seeds.rng(Stream::Plan)),
-            hosts: hosts.collect(),
-            platform,
+            hosts: Vec::new(),
+            disks: self.disks,
+            platform: Platform::new(network),
             faults: 0,
             recorder: Recorder::default(),
             polls: (0, Time::START),
@@ -116,31 +118,70 @@ impl Options {
         };
         let text = format!("{nodes} nodes start with seed {}", self.seed);
         simulation.record(None, Kind::Membership, text);
-        (0..nodes).for_each(|node| simulation.start(node));
+        for (node, settings) in self.configs.into_iter().enumerate() {
+            simulation.add_host(settings, nodes);
+            simulation.start(node);
+        }
         simulation
     }
 }
 
-/// Views.
 impl Simulation {
     /// The settings for a simulation of this many nodes.
     pub fn of(nodes: usize) -> Options {
         Options::of(nodes)
     }
+}
 
+/// Views.
+impl<S> Simulation<S> {
     /// The handle of a node's latest process, which may have stopped.
     #[must_use]
     #[track_caller]
     pub fn handle(&self, node: usize) -> Handle {
-        let host = self.hosts.get(node).expect("no node has this number");
-        host.handle.clone().expect("every node has been started")
+        self.process(node).handle.clone()
     }
 
     /// The handles of all nodes, by number.
     #[must_use]
     pub fn handles(&self) -> Vec<Handle> {
-        let handles = self.hosts.iter().filter_map(|host| host.handle.clone());
-        handles.collect()
+        (0..self.hosts.len()).map(|it| self.handle(it)).collect()
+    }
+
+    /// The instance of the service in a node's latest process, which may have stopped. A restart
+    /// creates a new one.
+    #[must_use]
+    #[track_caller]
+    pub fn service(&self, node: usize) -> S
+    where
+        S: Clone,
+    {
+        self.process(node).instance.clone()
+    }
+
+    /// Whether a node has stopped, and its service's shutdown code is not running.
+    #[must_use]
+    #[track_caller]
+    pub fn has_stopped(&self, node: usize) -> bool {
+        let process = self.process(node);
+        !process.handle.is_running() && !matches!(process.phase, Phase::Terminating(_))
+    }
+
+    /// Whether a node's shutdown code has begun, and the node has yet to stop.
+    pub(super) fn is_shutting_down(&self, node: usize) -> bool {
+        !matches!(self.process(node).phase, Phase::Serving(_)) && !self.has_stopped(node)
+    }
+
+    /// Whether a node and its service both run.
+    pub(super) fn accepts_clients(&self, node: usize) -> bool {
+        let process = self.process(node);
+        process.handle.is_running() && !matches!(process.phase, Phase::Exited)
+    }
+
+    #[track_caller]
+    fn process(&self, node: usize) -> &Process<S> {
+        let host = self.hosts.get(node).expect("no node has this number");
+        host.process.as_ref().expect("every node has been started")
     }
 
     /// The virtual time since the start.
@@ -194,7 +235,7 @@ impl Simulation {
 }
 
 /// Running.
-impl Simulation {
+impl<S> Simulation<S> {
     /// Runs the nodes and their tasks for a time.
     ///
     /// # Panics
@@ -265,7 +306,8 @@ impl Simulation {
         }
     }
 
-    /// Adds a task to a node's process. It is paused with the node, and dropped when that crashes.
+    /// Adds a task to a node's process. It is paused with the process, and dropped when that ends.
+    /// The service itself uses a [`Spawner`](super::Spawner).
     pub fn spawn(&mut self, node: usize, task: impl Future<Output = ()> + 'static) {
         self.spawn_task(node, Box::pin(task));
     }
@@ -273,6 +315,11 @@ impl Simulation {
     pub(super) fn spawn_task(&mut self, node: usize, task: Task) -> TaskId {
         self.host(node);
         self.executor.spawn(node, task)
+    }
+
+    /// Runs code of a node's process.
+    pub(super) fn enter<T>(&self, node: usize, code: impl FnOnce() -> T) -> T {
+        self.executor.enter(self.platform.now(), node, code)
     }
 
     /// Polls a task, or else advances time. Returns `false` once nothing is left until `until`.
@@ -288,10 +335,11 @@ impl Simulation {
     fn poll_task(&mut self) -> Option<()> {
         let now = self.platform.now();
         let node = self.executor.poll_one(now)?;
+        self.exit_after_shutdown(node);
         let host = self.hosts.get_mut(node)?;
         if let Some(observer) = &mut host.observer {
             observer.poll(|kind, text| self.recorder.push(now, Some(node), kind, text));
-            if !host.handle.as_ref().is_some_and(Handle::is_running) {
+            if !host.process.as_ref()?.handle.is_running() {
                 host.observer = None;
                 self.record(Some(node), Kind::Membership, "has stopped");
             }
@@ -309,8 +357,110 @@ impl Simulation {
     }
 }
 
+/// Adding and stopping nodes.
+impl<S> Simulation<S> {
+    /// Starts a further node with an instance of the service, and returns its number.
+    ///
+    /// It has the settings of node 0 without `bootstrap`, which `change` can then edit. Its
+    /// `datacenter` decides which [firewall](Options::gateways) it is behind. In a partition that
+    /// is in force, it is among the nodes that [`cut_off`](Self::cut_off) did not name.
+    ///
+    /// # Panics
+    /// If the settings are invalid.
+    pub fn add_node(&mut self, change: impl FnOnce(&mut gossip_core::Config)) -> usize {
+        let first = self.hosts.first();
+        let mut settings = first.map_or_else(gossip_core::Config::lan, |it| it.config.node.clone());
+        settings.bootstrap = false;
+        change(&mut settings);
+
+        let node = self.hosts.len();
+        let mut datacenters = self.hosts.iter().map(|it| &it.config.node.datacenter);
+        let neighbour = datacenters.position(|it| *it == settings.datacenter);
+        {
+            let network = &mut lock(&self.platform.state).network;
+            let topology = network.topology();
+            let site = match neighbour {
+                Some(neighbour) => topology.site(HostId::at(neighbour)),
+                None => topology.unused_site(),
+            };
+            network.set_site(HostId::at(node), site);
+        }
+        self.record(Some(node), Kind::Membership, "is added");
+        self.add_host(settings, node + 1);
+        self.start(node);
+        node
+    }
+
+    /// Adds the next host of a cluster of `nodes` nodes, without starting it.
+    fn add_host(&mut self, settings: gossip_core::Config, nodes: usize) {
+        let id = HostId::at(self.hosts.len());
+        let mut config = Config::new(id.name().as_str(), id.address(0));
+        config.node = settings;
+        let state = lock(&self.platform.state);
+        state.network.topology().configure(id, &mut config.node);
+        if config.node.seeds.is_empty() {
+            let first = (0..nodes.min(SEED_NODES)).map(|seed| HostId::at(seed).address(0));
+            config.node.seeds = first.collect();
+        }
+        self.hosts.push(Host {
+            config,
+            clock: HostClock {
+                platform: Arc::clone(&self.platform),
+                ahead_ms: Arc::default(),
+            },
+            store: self.disks.map(Store::new),
+            starts: 0,
+            process: None,
+            observer: None,
+        });
+    }
+
+    /// Begins to stop a node's process gracefully, as SIGTERM does. Run the simulation until the
+    /// node [has stopped](Self::has_stopped). A second call does nothing.
+    ///
+    /// The service's [shutdown code](Service::on_terminate) runs beside the process's other tasks.
+    /// When it returns, those are dropped, and the node leaves unless it has stopped already. If
+    /// the service has no shutdown code, the node leaves at once, and the tasks keep running.
+    #[doc(alias = "SIGTERM")]
+    #[track_caller]
+    pub fn terminate(&mut self, node: usize) {
+        let Phase::Serving(shutdown) = &mut self.process_mut(node).phase else {
+            return;
+        };
+        if let Some(shutdown) = shutdown.take() {
+            self.record(Some(node), Kind::Fault, "begins to shut down");
+            let task = self.spawn_task(node, shutdown);
+            self.process_mut(node).phase = Phase::Terminating(task);
+        } else if self.handle(node).leave().is_ok() {
+            self.record(Some(node), Kind::Fault, "begins to leave");
+        }
+    }
+
+    /// Ends a process whose shutdown code has returned, as the end of `main` would.
+    fn exit_after_shutdown(&mut self, node: usize) {
+        let process = self.process(node);
+        let Phase::Terminating(task) = process.phase else {
+            return;
+        };
+        if self.executor.is_running(task) {
+            return;
+        }
+        // A node that has stopped refuses the command.
+        let _ = self.enter(node, || process.handle.leave());
+        self.executor.kill(node, Some(process.event_loop));
+        self.process_mut(node).phase = Phase::Exited;
+        self.record(Some(node), Kind::Membership, "has shut down");
+    }
+
+    #[track_caller]
+    fn process_mut(&mut self, node: usize) -> &mut Process<S> {
+        let process = self.host(node).process.as_mut();
+        process.expect("every node has been started")
+    }
+}
+
 /// Faults.
-impl Simulation {
+impl<S> Simulation<S> {
     /// Ends a node's process and drops its tasks, as if its host had lost power. Peers notice only
     /// its silence. For a host that stays up, use [`kill`](Self::kill).
     #[track_caller]
@@ -350,10 +500,13 @@ impl Simulation {
 
     fn kill_tasks(&mut self, node: usize) {
         // A node whose event loop is merely dropped would announce that it leaves.
-        if let Some(handle) = &self.host(node).handle {
-            context::without_logging(|| handle.shutdown());
+        if let Some(process) = &mut self.host(node).process {
+            context::without_logging(|| {
+                process.handle.shutdown();
+                process.phase = Phase::Exited;
+            });
         }
-        self.executor.kill(node);
+        self.executor.kill(node, None);
     }
 
     /// Starts a new process with a new instance of the service, from the node's disk if it has one.
@@ -373,6 +526,7 @@ impl Simulation {
         let now = self.platform.now();
         let (id, seeds) = (HostId::at(node), Seeds::new(self.seed));
         let (socket, platform) = (self.platform.bind(id), Arc::clone(&self.platform));
+        let spawner = self.executor.begin_process(node);
         let host = self.host(node);
         host.starts += 1;
         let mut builder = (Builder::new(host.config.clone()).transport(socket))
@@ -382,13 +536,25 @@ impl Simulation {
             store.has_crashed = Arc::default();
             builder = builder.storage(store.clone());
         }
-        let started = context::enter(now, Some(node), || builder.start());
+        let started = spawner.enter(now, || builder.start());
         let (handle, _, event_loop) = started.unwrap_or_else(|error| panic!("{id}: {error}"));
-        host.handle = Some(handle.clone());
         host.observer = Some(Observer::new(&handle));
-        self.spawn(node, event_loop.run(move |time| platform.sleep(time)));
-        let service = context::enter(now, Some(node), || (self.service)(handle));
-        self.spawn_task(node, service);
+        let event_loop = event_loop.run(move |time| platform.sleep(time));
+        let event_loop = self.spawn_task(node, Box::pin(event_loop));
+        let start = || spawner.enter(now, || (self.start_service)(handle.clone()));
+        let service = catch_unwind(AssertUnwindSafe(start)).unwrap_or_else(|panic| {
+            // There is no process yet that `kill_tasks` could stop.
+            context::without_logging(|| handle.shutdown());
+            resume_unwind(panic)
+        });
+        self.spawn_task(node, service.main);
+        let previous = self.host(node).process.replace(Process {
+            handle,
+            instance: service.instance,
+            event_loop,
+            phase: Phase::Serving(service.shutdown),
+        });
+        context::without_logging(|| drop(previous));
     }
 
     /// Suspends a node's process. Its datagrams wait in its socket's buffer.
@@ -436,12 +602,12 @@ impl Simulation {
     }
 
     #[track_caller]
-    fn host(&mut self, node: usize) -> &mut Host {
+    fn host(&mut self, node: usize) -> &mut Host<S> {
         self.hosts.get_mut(node).expect("no node has this number")
     }
 }
 
-impl Drop for Simulation {
+impl<S> Drop for Simulation<S> {
     fn drop(&mut self) {
         (0..self.hosts.len()).for_each(|node| self.kill_tasks(node));
         self.recorder.exit();
@@ -452,7 +618,7 @@ impl Drop for Simulation {
     }
 }
 
-impl fmt::Debug for Simulation {
+impl<S> fmt::Debug for Simulation<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         (f.debug_struct("Simulation"))
             .field("nodes", &self.hosts.len())

@@ -56,6 +56,12 @@ impl Topology {
         self.site(one) == self.site(other) || (self.may_cross(one) && self.may_cross(other))
     }
 
+    /// A site that has no host.
+    #[cfg(feature = "service")]
+    pub(crate) fn unused_site(&self) -> u32 {
+        self.sites.iter().max().unwrap_or(&0).saturating_add(1)
+    }
+
     pub(crate) fn set_site(&mut self, host: HostId, site: u32) {
         let length = self.sites.len().max(host.position().saturating_add(1));
         self.sites.resize(length, 0);
