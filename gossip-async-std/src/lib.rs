@@ -5,7 +5,7 @@
 //!
 //! - a cloneable [`Handle`] for any task or thread: [`Handle::map`] reads and writes the shared map,
 //!   and [`Handle::leave_and_wait`] or [`Handle::shutdown`] stops the node;
-//! - [`Events`], a [`Stream`](futures_core::Stream) over the node's bounded event queue. A stalled
+//! - [`Events`], a `Stream` over the node's bounded event queue. A stalled
 //!   consumer never blocks the node, and receives `Event::Lagged` if it has missed events.
 //!
 //! All futures are cancel-safe. The node stops when it has left, or when [`Handle::shutdown`] is
@@ -43,8 +43,8 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod alarm;
-mod handle;
 mod reactor;
+mod start;
 mod task;
 
 pub use gossip_core;
@@ -65,21 +65,19 @@ pub use gossip_core::{
 };
 #[cfg(feature = "json")]
 pub use gossip_core::{JsonError, adapter::JsonWatch};
-pub use gossip_net::Tls;
+pub use gossip_net::{Events, Handle, Tls};
 
 pub use gossip_core::adapter::{
-    Answer, CloseError, Config, Durations, Faults, LeaveError, MapCopy, MapPage, MapUpdate,
-    MapWatch, MemberFilter, MemberStateWatch, MemberWithState, Message, NameTaken, NoAgreement,
-    NotReady, NotReplicated, PageWatch, Query, QueryOutcome, RequestError, SendError, SpawnError,
-    StateView, StateWatch,
+    Answer, Answers, Blocking, CloseError, Config, Durations, Faults, LeaveError, MapCopy, MapPage,
+    MapUpdate, MapWatch, MemberFilter, MemberStateWatch, MemberWatch, MemberWithState, Message,
+    Messages, NameTaken, NoAgreement, NoEvent, NotReady, NotReplicated, PageWatch, Queries, Query,
+    QueryOutcome, RequestError, RingWatch, SendError, SpawnError, StateView, StateWatch,
+    Subscription,
 };
 pub use gossip_core::adapter::{Metric, MetricKind, MetricSample};
 pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
 #[cfg(feature = "store")]
 pub use gossip_store::{Inspection, NotStored, OpenError, Store};
 #[cfg(feature = "store")]
-pub use handle::restore;
-pub use handle::{
-    Answers, Builder, Events, Handle, MemberWatch, Messages, Queries, RingWatch, Subscription,
-    spawn,
-};
+pub use start::restore;
+pub use start::{Builder, spawn};

@@ -30,11 +30,6 @@ pub(crate) async fn spawn(builder: Builder) -> Result<(Handle, Events), SpawnErr
     Ok((handle, events))
 }
 
-/// Runs `future`. Returns `None` if `timeout` elapses first.
-pub(crate) async fn within<T>(timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
-    async_std::future::timeout(timeout, future).await.ok()
-}
-
 /// Runs `work` on the blocking thread pool if it may block, and in place otherwise.
 async fn unblock_if<T: Send + 'static>(
     may_block: bool,

@@ -8,12 +8,10 @@ use conformance::suite::{
     self, Adapter, GetCalls, NoEvent, PollEvent, SetSeeds, Setup, Spec, StartError, Variant,
 };
 use futures_lite::StreamExt;
-use gossip_async_std::gossip_core::{self, Event};
+use gossip_async_std::Handle;
+use gossip_async_std::gossip_core::Event;
 
 struct AsyncStd(Setup);
-
-#[derive(Clone)]
-struct Handle(gossip_async_std::Handle);
 
 struct Events(gossip_async_std::Events);
 
@@ -26,7 +24,7 @@ impl Adapter for AsyncStd {
         config.node = spec.config;
         self.0.apply(&mut config);
         let (handle, events) = block_on(gossip_async_std::spawn(config))?;
-        Ok((Handle(handle), Events(events)))
+        Ok((handle, Events(events)))
     }
 
     fn setup(&self) -> Option<&Setup> {
@@ -42,7 +40,7 @@ impl Adapter for AsyncStd {
     }
 
     fn seed_setter(&self) -> Option<SetSeeds<Handle>> {
-        Some(|handle, seeds| Ok(handle.0.set_seeds(seeds)?))
+        Some(|handle, seeds| Ok(handle.set_seeds(seeds)?))
     }
 
     fn event_poller(&self) -> Option<PollEvent<Events>> {
@@ -50,12 +48,9 @@ impl Adapter for AsyncStd {
     }
 }
 
-conformance::impl_calls!(async Handle);
-conformance::impl_handle!(Handle);
-
 impl suite::Events for Events {
     fn next(&mut self, max_wait: Duration) -> Result<Event, NoEvent> {
-        match block_on(timeout(max_wait, self.0.next())) {
+        match block_on(timeout(max_wait, StreamExt::next(&mut self.0))) {
             Ok(Some(event)) => Ok(event),
             Ok(None) => Err(NoEvent::Ended),
             Err(_) => Err(NoEvent::Yet),

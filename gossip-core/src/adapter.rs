@@ -45,6 +45,7 @@ pub use write_error::WriteError;
 pub use crate::host::JsonWatch;
 pub use crate::host::metrics::{Metric, MetricKind, MetricSample};
 pub use crate::host::{
-    Blocking, Counter, MapPage, MapView, MapWatch, MemberStateWatch, MemberWithState, Next,
-    PageWatch, SharedSet, StateView, StateWatch,
+    Answers, Blocking, Counter, MapPage, MapView, MapWatch, MemberStateWatch, MemberWatch,
+    MemberWithState, Messages, Next, NoEvent, PageWatch, Queries, RingWatch, SharedSet, StateView,
+    StateWatch, Subscription,
 };

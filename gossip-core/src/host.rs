@@ -6,18 +6,16 @@
 //!
 //! [`start`] puts a node behind a lock and returns the three parts that use it:
 //!
-//! - an [`Owner`], on which [`handle_methods`](crate::handle_methods) builds an adapter's `Handle`;
-//! - an [`EventStream`], which an adapter's `Events` wraps;
+//! - an [`Owner`], on which `Handle` is built;
+//! - an [`EventStream`], which `Events` wraps;
 //! - a [`Driver`], which a [`Pump`] connects to a transport for the adapter's event loop.
-//!
-//! A handle creates further consumers, each a [`Source`] that
-//! [`stream_types`](crate::stream_types) wraps in an iterator or a stream.
 //!
 //! A [`SharedPump`] and its [`Takeover`] complete the leave of a node that is dropped.
 //!
 //! Nothing here opens a socket or starts a thread, and the caller supplies the [`Clock`], the
 //! [`Network`] and the [`Storage`]. Every wait, including the event loop's, registers a `Waker`.
 
+mod blocking;
 mod coalescing;
 mod departure;
 mod driver;
@@ -32,7 +30,6 @@ mod map_watches;
 mod member_state_watch;
 mod member_views;
 mod messages;
-mod methods;
 pub mod metrics;
 mod owner;
 mod park;
@@ -75,24 +72,25 @@ use crate::node::Node;
 use router::Router;
 use state::NodeClock;
 
+pub use blocking::{Blocking, NoEvent};
 pub use departure::{SharedPump, Takeover, Timing};
 pub use driver::{Driver, Next};
 pub use hand_over::Replication;
 pub use map_view::{Counter, MapView};
 #[cfg(feature = "json")]
 pub use map_watches::JsonWatch;
-pub use map_watches::{Blocking, MapPage, MapWatch, PageWatch};
+pub use map_watches::{MapPage, MapWatch, PageWatch};
 pub use member_state_watch::{MemberStateWatch, MemberWithState};
-pub use messages::{MessageSource, SendWait};
+pub use messages::{Messages, SendWait};
 pub use owner::Owner;
-pub use park::block_on;
+pub use park::{block_on, complete};
 pub use platform::{Network, Storage};
 pub use pump::Pump;
-pub use ring_watch::RingSource;
+pub use ring_watch::RingWatch;
 #[cfg(feature = "json")]
 pub use serde::{Serialize, de::DeserializeOwned};
 pub use shared_set::SharedSet;
-pub use sources::{AnswerSource, EventSource, MemberSource, QuerySource, Source};
+pub use sources::{Answers, MemberWatch, Queries, Subscription};
 pub use state::Host;
 pub use state_view::{StateView, StateWatch};
 pub use waits::{AgreementWait, EventStream, yield_on_error};
@@ -127,7 +125,7 @@ pub fn start(
     Ok((owner.clone(), EventStream::new(owner), Driver::new(host)))
 }
 
-/// The operations that never wait. [`handle_methods`](crate::handle_methods) documents them.
+/// The operations that never wait. `Handle` documents them.
 impl Host {
     /// Applies a command and wakes the event loop.
     ///

@@ -1,87 +1,32 @@
-//! The blocking API.
+//! The blocking forms of the handle's methods that wait.
 
-use std::future::poll_fn;
-use std::net::UdpSocket;
-use std::task::Poll;
+use std::io;
+use std::ops::Deref;
 use std::time::Duration;
 
-use gossip_core::Event;
-use gossip_core::adapter::transport::Transport;
-use gossip_core::adapter::{Config, SpawnError};
-use gossip_core::host::{Host, block_on};
-use gossip_net::Tls;
+use gossip_core::adapter::{
+    LeaveError, NoAgreement, NotReady, NotReplicated, RequestError, SendError,
+};
+use gossip_core::host::{block_on, complete};
+use gossip_core::{CommandError, HandOver, Key, NodeId, Value};
 #[cfg(feature = "store")]
-use gossip_store::Store;
-
-use crate::event_loop;
-
-/// Starts a node on its own thread. It begins to join immediately.
-///
-/// # Errors
-/// [`SpawnError`] gives the cause and the remedy. Nothing is left running.
-#[doc(alias = "start")]
-pub fn spawn(config: Config) -> Result<(Handle, Events), SpawnError> {
-    Builder::new(config).spawn()
-}
-
-/// Starts a node like [`spawn`], restoring its map, its attributes and its peers' addresses from
-/// `store`. Later changes are saved in the background, and [`Handle::flush`] waits for them.
-///
-/// The node never waits for the disk. If the disk is full, the node keeps running,
-/// [`Handle::faults`] reports the error, and the changes are written once there is space.
-///
-/// # Errors
-/// As [`spawn`], or [`SpawnError::Restore`] if the store is damaged or belongs to another node.
-#[cfg(feature = "store")]
-pub fn restore(config: Config, store: Store) -> Result<(Handle, Events), SpawnError> {
-    Builder::new(config).store(store).spawn()
-}
-
-/// Starts a node with a bound socket, a custom transport or a store.
-#[derive(Debug)]
-#[must_use]
-pub struct Builder(gossip_net::Builder);
-
-impl Builder {
-    /// Prepares the node that [`spawn`] would start.
-    pub const fn new(config: Config) -> Self {
-        Self(gossip_net::Builder::new(config))
-    }
-
-    /// Uses a UDP socket that is already bound, instead of `Config::bind` or a custom transport.
-    /// The node makes it nonblocking and keeps its buffer sizes. It must not be connected.
-    pub fn socket(self, socket: UdpSocket) -> Self {
-        Self(self.0.socket(socket))
-    }
-
-    /// Uses a custom transport, instead of `Config::bind` or a socket.
-    pub fn transport(self, transport: impl Transport + 'static) -> Self {
-        Self(self.0.transport(transport))
-    }
-
-    /// Restores the node from `store` and saves its changes there, like [`restore`].
-    #[cfg(feature = "store")]
-    pub fn store(self, store: Store) -> Self {
-        Self(self.0.store(store))
-    }
-
-    /// Starts the node.
-    ///
-    /// # Errors
-    /// [`SpawnError`] gives the cause and the remedy. Nothing is left running.
-    pub fn spawn(self) -> Result<(Handle, Events), SpawnError> {
-        let (handle, events) = event_loop::spawn(self.0)?;
-        Ok((Handle(handle), Events(events)))
-    }
-}
+use gossip_store::NotStored;
 
 /// A handle to a running node, usable from any thread. Clones refer to the same node.
 ///
-/// It converts into a [`gossip_net::Handle`], for a service that also runs elsewhere.
-///
-#[doc = gossip_core::handle_tasks!()]
+/// It has all methods of [`gossip_net::Handle`], to which it dereferences and converts. Those that
+/// wait are replaced by the blocking forms below. Read a watch or another stream with a `for` loop,
+/// or with `into_iter()`.
 #[derive(Clone, Debug)]
 pub struct Handle(pub(crate) gossip_net::Handle);
+
+impl Deref for Handle {
+    type Target = gossip_net::Handle;
+
+    fn deref(&self) -> &gossip_net::Handle {
+        &self.0
+    }
+}
 
 impl From<Handle> for gossip_net::Handle {
     fn from(handle: Handle) -> Self {
@@ -89,74 +34,100 @@ impl From<Handle> for gossip_net::Handle {
     }
 }
 
-gossip_core::handle_methods!(blocking);
-
-/// # TLS
+// The timeouts of the waits run on the calling thread, so they elapse even if the node is stuck.
 impl Handle {
-    /// The node's TLS credentials, to reload them or read their status. `None` without
-    /// [`Config::tls`].
-    #[must_use]
-    pub const fn tls(&self) -> Option<&Tls> {
-        self.0.tls()
-    }
-
-    fn host(&self) -> &Host {
-        self.0.host()
-    }
-
-    fn within<T>(&self, timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
-        block_on(timeout, future)
-    }
-}
-
-gossip_core::stream_types!(blocking);
-
-/// A node's events, as a blocking iterator that ends when the node has stopped.
-#[derive(Debug)]
-pub struct Events(pub(crate) gossip_net::Events);
-
-impl Events {
-    /// Returns the next event without waiting.
+    /// The blocking form of [`gossip_net::Handle::wait_ready`].
     ///
     /// # Errors
-    /// [`NoEvent`] says whether more events can follow.
-    pub fn try_next(&mut self) -> Result<Event, NoEvent> {
-        match self.0.poll_now() {
-            Poll::Ready(event) => event.ok_or(NoEvent::Ended),
-            Poll::Pending => Err(NoEvent::Yet),
-        }
+    /// As that method.
+    pub fn wait_ready(&self, timeout: Duration) -> Result<(), NotReady> {
+        let host = self.0.host();
+        block_on(timeout, host.ready()).unwrap_or_else(|| host.check_ready())
     }
 
-    /// Waits up to `timeout` for the next event.
+    /// The blocking form of [`gossip_net::Handle::wait_agreement`].
     ///
     /// # Errors
-    /// [`NoEvent`] says whether more events can follow.
-    pub fn next_timeout(&mut self, timeout: Duration) -> Result<Event, NoEvent> {
-        // An event that is already queued needs no waker.
-        match self.try_next() {
-            Err(NoEvent::Yet) if !timeout.is_zero() => {}
-            result => return result,
-        }
-        let event = block_on(timeout, poll_fn(|cx| self.0.poll_event(cx)));
-        event.ok_or(NoEvent::Yet)?.ok_or(NoEvent::Ended)
+    /// As that method.
+    pub fn wait_agreement(
+        &self,
+        key: &Key,
+        timeout: Duration,
+    ) -> Result<Option<Value>, NoAgreement> {
+        let wait = self.0.host().begin_agreement(key)?;
+        block_on(timeout, wait.reached()).unwrap_or_else(|| wait.timed_out())
     }
-}
 
-impl Iterator for Events {
-    type Item = Event;
-
-    fn next(&mut self) -> Option<Event> {
-        self.next_timeout(Duration::MAX).ok()
+    /// The blocking form of [`gossip_net::Handle::wait_replicated`].
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn wait_replicated(&self, peers: usize, timeout: Duration) -> Result<usize, NotReplicated> {
+        let wait = self.0.host().begin_replication(peers)?;
+        block_on(timeout, wait.reached()).unwrap_or_else(|| wait.timed_out())
     }
-}
 
-/// The reason why no event or other item was returned.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoEvent {
-    /// No event is available yet.
-    #[error("no event is available yet")]
-    Yet,
-    /// The node has stopped or the query is done, and everything has been consumed.
-    #[error("the node has stopped and will emit no more events")]
-    Ended,
+    /// The blocking form of [`gossip_net::Handle::flush`].
+    ///
+    /// # Errors
+    /// As that method.
+    #[cfg(feature = "store")]
+    pub fn flush(&self, timeout: Duration) -> Result<(), NotStored> {
+        let (store, batch) = self.0.host().begin_flush().ok_or(NotStored::NoStore)?;
+        // Unlike polling, this leaves no waker behind when it times out.
+        let stored = store.wait(batch, timeout);
+        stored.ok_or_else(|| NotStored::Late(store.failure()))
+    }
+
+    /// The blocking form of [`gossip_net::Handle::leave_and_wait`].
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn leave_and_wait(&self) -> Result<HandOver, LeaveError> {
+        complete(self.0.leave_and_wait())
+    }
+
+    /// The blocking form of [`gossip_net::Handle::join`].
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn join(&self) -> io::Result<()> {
+        complete(self.0.join())
+    }
+
+    /// The blocking form of [`gossip_net::Handle::delete_prefix`].
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn delete_prefix(&self, prefix: &str) -> Result<usize, CommandError> {
+        complete(self.0.delete_prefix(prefix))
+    }
+
+    /// The blocking form of [`gossip_net::Handle::request`].
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn request(
+        &self,
+        to: NodeId,
+        topic: impl AsRef<str>,
+        payload: impl Into<Vec<u8>>,
+        timeout: Duration,
+    ) -> Result<Value, RequestError> {
+        complete(self.0.request(to, topic, payload, timeout))
+    }
+
+    /// The blocking form of [`gossip_net::Handle::send_acked`].
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn send_acked(
+        &self,
+        to: NodeId,
+        topic: impl AsRef<str>,
+        payload: impl Into<Vec<u8>>,
+        timeout: Duration,
+    ) -> Result<(), SendError> {
+        complete(self.0.send_acked(to, topic, payload, timeout))
+    }
 }

@@ -3,14 +3,14 @@
 //! The protocol is in [`gossip_core`], which does no I/O. This crate adds a socket, a clock and one
 //! [mio](https://docs.rs/mio) event loop per node. [`spawn`] starts a node and returns:
 //!
-//! - a cloneable [`Handle`] for any thread: [`Handle::map`] reads and writes the shared map,
-//!   [`Handle::watch_members`] follows the membership, and [`Handle::leave_and_wait`] or
-//!   [`Handle::shutdown`] stops the node;
+//! - a cloneable [`Handle`] for any thread: [`map`](gossip_net::Handle::map) reads and writes the shared map,
+//!   [`watch_members`](gossip_net::Handle::watch_members) follows the membership, and [`Handle::leave_and_wait`] or
+//!   [`shutdown`](gossip_net::Handle::shutdown) stops the node;
 //! - [`Events`], an iterator over the node's bounded event queue. A stalled consumer never blocks
 //!   the node, and receives `Event::Lagged` if it has missed events.
 //!
 //! An idle node sleeps until its next deadline. The node stops when it has left, or when
-//! [`Handle::shutdown`] is called. Once every [`Handle`] and the [`Events`] have been dropped, it
+//! [`shutdown`](gossip_net::Handle::shutdown) is called. Once every [`Handle`] and the [`Events`] have been dropped, it
 //! leaves. The last drop blocks for at most 2 s, until a peer has the node's writes.
 //!
 //! Off loopback, a node [needs a key or TLS](Config::check_protection).
@@ -28,8 +28,8 @@
 //! config.seeds = vec![alice.local_addr().to_string()];
 //! let (bob, _) = spawn(config)?;
 //!
-//! let mut databases = bob.watch_members_where(MemberFilter::up().attribute("role", "db"));
-//! let found = databases.find(|members| !members.is_empty()).unwrap();
+//! let databases = bob.watch_members_where(MemberFilter::up().attribute("role", "db"));
+//! let found = databases.into_iter().find(|members| !members.is_empty()).unwrap();
 //! assert_eq!(found[0].name, "alice");
 //!
 //! bob.leave_and_wait()?;
@@ -56,6 +56,7 @@ mod handle;
 #[cfg(feature = "async")]
 pub mod nonblocking;
 mod reactor;
+mod start;
 
 pub use gossip_core;
 pub use gossip_net;
@@ -78,18 +79,17 @@ pub use gossip_core::{JsonError, adapter::JsonWatch};
 pub use gossip_net::Tls;
 
 pub use gossip_core::adapter::{
-    Answer, Blocking, CloseError, Config, Durations, Faults, LeaveError, MapCopy, MapPage,
-    MapUpdate, MapWatch, MemberFilter, MemberStateWatch, MemberWithState, Message, NameTaken,
-    NoAgreement, NotReady, NotReplicated, PageWatch, Query, QueryOutcome, RequestError, SendError,
-    SpawnError, StateView, StateWatch,
+    Answer, Answers, Blocking, CloseError, Config, Durations, Faults, LeaveError, MapCopy, MapPage,
+    MapUpdate, MapWatch, MemberFilter, MemberStateWatch, MemberWatch, MemberWithState, Message,
+    Messages, NameTaken, NoAgreement, NoEvent, NotReady, NotReplicated, PageWatch, Queries, Query,
+    QueryOutcome, RequestError, RingWatch, SendError, SpawnError, StateView, StateWatch,
+    Subscription,
 };
 pub use gossip_core::adapter::{Metric, MetricKind, MetricSample};
 pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
 #[cfg(feature = "store")]
 pub use gossip_store::{Inspection, NotStored, OpenError, Store};
+pub use handle::Handle;
 #[cfg(feature = "store")]
-pub use handle::restore;
-pub use handle::{
-    Answers, Builder, Events, Handle, MemberWatch, Messages, NoEvent, Queries, RingWatch,
-    Subscription, spawn,
-};
+pub use start::restore;
+pub use start::{Builder, Events, spawn};

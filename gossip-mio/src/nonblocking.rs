@@ -1,7 +1,7 @@
 //! The async API, for tokio, smol, async-std or any other runtime.
 //!
-//! It has the same methods as the blocking API and as `gossip-async-std`. Those that wait, such as
-//! [`Handle::wait_agreement`] and [`Handle::join`], are futures, and [`Events`] is a [`Stream`].
+//! Its [`Handle`] is that of `gossip-net` and `gossip-async-std`. The methods that wait, such as
+//! [`Handle::wait_agreement`] and [`Handle::join`], are futures, and [`Events`] is a `Stream`.
 //! None of them needs a runtime's timers, because the node's thread tracks the timeouts. All
 //! futures are cancel-safe: dropping one loses no event and leaves no state in the node.
 //!
@@ -38,21 +38,17 @@
 //! ```
 
 use std::net::UdpSocket;
-use std::pin::Pin;
-use std::task::{Context, Poll};
-use std::time::Duration;
 
-use futures_core::Stream;
-use gossip_core::Event;
 use gossip_core::adapter::transport::Transport;
-use gossip_core::host::Host;
+pub use gossip_net::{Events, Handle};
 
 pub use crate::{
-    Answer, CloseError, Config, Faults, LeaveError, MapCopy, MapPage, MapUpdate, MapWatch,
-    MemberFilter, MemberStateWatch, MemberWithState, Message, NameTaken, NoAgreement, NotReady,
-    NotReplicated, PageWatch, Query, QueryOutcome, RequestError, Ring, SendError, SpawnError,
-    StateView, StateWatch, StreamLimits, StreamStatistics, Tls, TlsCause, TlsError, TlsFailure,
-    TlsFiles, TlsStatus, TransportKind, TransportStats, gossip_core, transport,
+    Answer, Answers, CloseError, Config, Faults, LeaveError, MapCopy, MapPage, MapUpdate, MapWatch,
+    MemberFilter, MemberStateWatch, MemberWatch, MemberWithState, Message, Messages, NameTaken,
+    NoAgreement, NotReady, NotReplicated, PageWatch, Queries, Query, QueryOutcome, RequestError,
+    Ring, RingWatch, SendError, SpawnError, StateView, StateWatch, StreamLimits, StreamStatistics,
+    Subscription, Tls, TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus, TransportKind,
+    TransportStats, gossip_core, transport,
 };
 #[cfg(feature = "store")]
 pub use crate::{NotStored, OpenError, Store};
@@ -121,69 +117,4 @@ impl Builder {
         let (handle, events) = self.0.spawn()?;
         Ok((handle.into(), events.into()))
     }
-}
-
-/// A handle to a running node, usable from any task or thread. Clones refer to the same node.
-///
-/// It converts into a [`gossip_net::Handle`], for a service that also runs elsewhere.
-///
-#[doc = gossip_core::handle_tasks!()]
-#[derive(Clone, Debug)]
-pub struct Handle(gossip_net::Handle);
-
-impl From<crate::Handle> for Handle {
-    fn from(handle: crate::Handle) -> Self {
-        Self(handle.0)
-    }
-}
-
-impl From<Handle> for gossip_net::Handle {
-    fn from(handle: Handle) -> Self {
-        handle.0
-    }
-}
-
-gossip_core::handle_methods!(async);
-
-/// # TLS
-impl Handle {
-    /// The node's TLS credentials, to reload them or read their status. `None` without
-    /// [`Config::tls`].
-    #[must_use]
-    pub const fn tls(&self) -> Option<&Tls> {
-        self.0.tls()
-    }
-
-    fn host(&self) -> &Host {
-        self.0.host()
-    }
-
-    async fn within<T>(&self, timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
-        self.0.timeout(timeout, future).await
-    }
-}
-
-gossip_core::stream_types!(async);
-
-/// A node's events, as a stream that ends when the node has stopped.
-#[derive(Debug)]
-pub struct Events(gossip_net::Events);
-
-impl From<crate::Events> for Events {
-    fn from(events: crate::Events) -> Self {
-        Self(events.0)
-    }
-}
-
-impl Stream for Events {
-    type Item = Event;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
-        self.0.poll_event(cx)
-    }
-}
-
-// The stream releases its waker by itself. This impl remains because it is part of the public API.
-impl Drop for Events {
-    fn drop(&mut self) {}
 }

@@ -5,12 +5,10 @@ use std::time::Duration;
 use conformance::suite::{
     self, Adapter, GetCalls, NoEvent, SetSeeds, Setup, Spec, StartError, Variant,
 };
-use gossip_mio::gossip_core::{self, Event};
+use gossip_mio::gossip_core::Event;
+use gossip_mio::gossip_net::Handle;
 
 struct Mio(Setup);
-
-#[derive(Clone)]
-struct Handle(gossip_mio::Handle);
 
 struct Events(gossip_mio::Events);
 
@@ -23,7 +21,7 @@ impl Adapter for Mio {
         config.node = spec.config;
         self.0.apply(&mut config);
         let (handle, events) = gossip_mio::spawn(config)?;
-        Ok((Handle(handle), Events(events)))
+        Ok((handle.into(), Events(events)))
     }
 
     fn setup(&self) -> Option<&Setup> {
@@ -39,19 +37,9 @@ impl Adapter for Mio {
     }
 
     fn seed_setter(&self) -> Option<SetSeeds<Handle>> {
-        Some(|handle, seeds| Ok(handle.0.set_seeds(seeds)?))
+        Some(|handle, seeds| Ok(handle.set_seeds(seeds)?))
     }
 }
-
-#[expect(dead_code, non_snake_case, reason = "the macros must not use these")]
-const _: () = {
-    // As after `use anyhow::{Ok, Result}`.
-    type Result = ();
-    const fn Ok() {}
-
-    conformance::impl_calls!(blocking Handle);
-    conformance::impl_handle!(Handle);
-};
 
 impl suite::Events for Events {
     fn next(&mut self, timeout: Duration) -> Result<Event, NoEvent> {

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use conformance::suite::{self, Adapter, GetCalls, NoEvent, PollEvent, SetSeeds, Spec, StartError};
 use futures_lite::{FutureExt, StreamExt};
-use gossip_mio::gossip_core::{self, Event};
+use gossip_mio::gossip_core::Event;
 use gossip_mio::nonblocking;
+use gossip_mio::nonblocking::Handle;
 
 static TOKIO: LazyLock<tokio::runtime::Runtime> =
     LazyLock::new(|| tokio::runtime::Runtime::new().expect("the runtime starts"));
@@ -36,9 +37,6 @@ impl Runtime {
     }
 }
 
-#[derive(Clone)]
-struct Handle(nonblocking::Handle);
-
 struct Events(Runtime, nonblocking::Events);
 
 impl Adapter for Runtime {
@@ -49,7 +47,7 @@ impl Adapter for Runtime {
         let mut config = nonblocking::Config::new(spec.name, spec.bind);
         config.node = spec.config;
         let (handle, events) = self.block_on(nonblocking::spawn(config))?;
-        Ok((Handle(handle), Events(*self, events)))
+        Ok((handle, Events(*self, events)))
     }
 
     fn reports_refusals(&self) -> bool {
@@ -61,16 +59,13 @@ impl Adapter for Runtime {
     }
 
     fn seed_setter(&self) -> Option<SetSeeds<Handle>> {
-        Some(|handle, seeds| Ok(handle.0.set_seeds(seeds)?))
+        Some(|handle, seeds| Ok(handle.set_seeds(seeds)?))
     }
 
     fn event_poller(&self) -> Option<PollEvent<Events>> {
         Some(|events, cx| events.1.poll_next(cx))
     }
 }
-
-conformance::impl_calls!(async Handle);
-conformance::impl_handle!(Handle);
 
 impl suite::Events for Events {
     fn next(&mut self, max_wait: Duration) -> Result<Event, NoEvent> {

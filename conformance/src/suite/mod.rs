@@ -51,7 +51,7 @@ use libtest_mimic::{Arguments, Failed, Trial};
 pub use adapter::{
     Ability, Adapter, Events, Handle, NoEvent, PollEvent, Room, SetSeeds, Spec, StartError,
 };
-pub use calls::{Boxed, Calls, GetCalls, Items, NO_CALLS, block_on};
+pub use calls::{GetCalls, NO_CALLS, block_on};
 pub use cases::cases;
 #[cfg(feature = "service")]
 pub use net_adapter::{NetAdapter, NetHandle, StartNode};

@@ -1,13 +1,15 @@
 //! The suite's traits, implemented once for all adapters that are built on `gossip_net::Builder`.
 
+use core::net::SocketAddr;
 use core::time::Duration;
 
 use futures_lite::StreamExt;
-use gossip_core::Event;
+use gossip_core::{Command, CommandError, Event, Node};
 use gossip_net::{Config, SpawnError};
 
 use super::adapter::{
-    Ability, Adapter, CheckReactor, Events, NoEvent, PollEvent, Room, SetSeeds, Spec, StartError,
+    Ability, Adapter, CheckReactor, Events, Handle, NoEvent, PollEvent, Room, SetSeeds, Spec,
+    StartError,
 };
 use super::blocked_write;
 use super::calls::{GetCalls, block_on};
@@ -59,7 +61,7 @@ impl Adapter for NetAdapter {
     }
 
     fn event_poller(&self) -> Option<PollEvent<Self::Events>> {
-        Some(gossip_net::Events::poll_event)
+        Some(|events, cx| events.poll_next(cx))
     }
 
     fn reports_refusals(&self) -> bool {
@@ -67,7 +69,7 @@ impl Adapter for NetAdapter {
     }
 
     fn calls(&self) -> Option<GetCalls<NetHandle>> {
-        Some(|handle| handle)
+        Some(|handle| &handle.0)
     }
 
     fn setup(&self) -> Option<&Setup> {
@@ -87,19 +89,45 @@ impl Adapter for NetAdapter {
     }
 }
 
-/// A [`gossip_net::Handle`] with the suite's [`Handle`](super::Handle) and
-/// [`Calls`](super::Calls). An [`Adapter`] of your own can create one with `into()`.
+/// A [`gossip_net::Handle`] with the [`Valve`] of its node.
 #[derive(Clone, Debug)]
 pub struct NetHandle(gossip_net::Handle, Valve);
 
-impl From<gossip_net::Handle> for NetHandle {
-    fn from(handle: gossip_net::Handle) -> Self {
-        Self(handle, Valve::default())
+impl Handle for gossip_net::Handle {
+    fn command(&self, command: Command) -> Result<(), CommandError> {
+        self.command(command)
+    }
+
+    fn read<R: Send + 'static>(&self, view: impl FnOnce(&Node) -> R + Send + 'static) -> R {
+        self.read(view)
+    }
+
+    fn local_addr(&self) -> SocketAddr {
+        self.local_addr()
+    }
+
+    fn shutdown(&self) {
+        self.shutdown();
     }
 }
 
-crate::impl_calls!(async NetHandle);
-crate::impl_handle!(NetHandle);
+impl Handle for NetHandle {
+    fn command(&self, command: Command) -> Result<(), CommandError> {
+        self.0.command(command)
+    }
+
+    fn read<R: Send + 'static>(&self, view: impl FnOnce(&Node) -> R + Send + 'static) -> R {
+        self.0.read(view)
+    }
+
+    fn local_addr(&self) -> SocketAddr {
+        self.0.local_addr()
+    }
+
+    fn shutdown(&self) {
+        self.0.shutdown();
+    }
+}
 
 impl Events for gossip_net::Events {
     fn next(&mut self, timeout: Duration) -> Result<Event, NoEvent> {

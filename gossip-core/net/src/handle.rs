@@ -1,5 +1,11 @@
 //! The async handle that does not depend on a runtime.
 
+mod inspection;
+mod lifecycle;
+mod map;
+mod membership;
+mod messaging;
+
 use std::future::pending;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -7,6 +13,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant, SystemTime};
 
 use futures_core::Stream;
+use gossip_core::adapter::Blocking;
 use gossip_core::host::{EventStream, Host, Owner, Takeover, yield_on_error};
 use gossip_core::{CommandError, Event};
 
@@ -14,8 +21,8 @@ use crate::tls::Tls;
 
 /// A handle to a running node, usable from any task or thread. Clones refer to the same node.
 ///
-/// Write a service against this type: the handle of every adapter converts into it with `into()`,
-/// and the simulator hands it out. Its futures need no particular runtime. The service
+/// Write a service against this type: every async adapter and the simulator hand it out, and the
+/// blocking `gossip_mio::Handle` converts into it with `into()`. Its futures need no particular runtime. The service
 /// runs in virtual time if it also takes its time from the handle, with
 /// [`sleep`](Self::sleep), [`timeout`](Self::timeout), [`now`](Self::now) and
 /// [`system_time`](Self::system_time).
@@ -40,7 +47,16 @@ use crate::tls::Tls;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-#[doc = gossip_core::handle_tasks!()]
+/// | Task | Start with |
+/// |---|---|
+/// | [Joining](#joining) | [`wait_ready`](Self::wait_ready) |
+/// | [Stopping](#stopping) | [`leave_and_wait`](Self::leave_and_wait) |
+/// | [Members and attributes](#members-and-attributes) | [`members`](Self::members), [`set`](Self::set) |
+/// | [Sharding and distance](#sharding-and-distance) | [`watch_ring`](Self::watch_ring) |
+/// | [The shared map](#the-shared-map) | [`map`](Self::map) |
+/// | [Requests and messages](#requests-and-messages) | [`request`](Self::request), [`queries`](Self::queries) |
+/// | [Monitoring](#monitoring) | [`prometheus`](Self::prometheus) |
+/// | [Events, commands and views](#events-commands-and-views) | [`subscribe`](Self::subscribe) |
 #[derive(Clone, Debug)]
 pub struct Handle {
     pub(crate) owner: Owner,
@@ -48,8 +64,6 @@ pub struct Handle {
     /// Declared after `owner`, whose drop begins the leave that this completes.
     pub(crate) _takeover: Option<Arc<Takeover>>,
 }
-
-gossip_core::handle_methods!(async);
 
 /// # TLS and time
 impl Handle {
@@ -65,7 +79,7 @@ impl Handle {
     /// # Errors
     /// [`CommandError::Stopped`] as soon as the node has stopped, which ends a periodic task.
     pub async fn sleep(&self, time: Duration) -> Result<(), CommandError> {
-        self.within(time, pending::<()>()).await;
+        self.timeout(time, pending::<()>()).await;
         if self.is_running() {
             return Ok(());
         }
@@ -75,7 +89,7 @@ impl Handle {
     /// Runs a future for at most a time on the node's clock. Returns `None` if that time elapses or
     /// the node stops first.
     pub async fn timeout<T>(&self, time: Duration, future: impl Future<Output = T>) -> Option<T> {
-        self.within(time, future).await
+        self.owner.timeout(time, future).await
     }
 
     /// The node's monotonic time.
@@ -96,13 +110,7 @@ impl Handle {
     pub fn host(&self) -> &Host {
         &self.owner
     }
-
-    async fn within<T>(&self, timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
-        self.owner.timeout(timeout, future).await
-    }
 }
-
-gossip_core::stream_types!(async);
 
 /// A node's events, as a stream that ends when the node has stopped. It keeps the node running.
 #[derive(Debug)]
@@ -112,22 +120,25 @@ pub struct Events {
     pub(crate) _takeover: Option<Arc<Takeover>>,
 }
 
-impl Events {
-    /// Polls for the next event without registering a waker.
-    pub fn poll_now(&mut self) -> Poll<Option<Event>> {
-        self.stream.try_next()
-    }
-
-    /// Polls for the next event, like [`Stream::poll_next`] but without pinning.
-    pub fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<Event>> {
-        self.stream.poll_next(cx)
-    }
-}
-
 impl Stream for Events {
     type Item = Event;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
-        self.poll_event(cx)
+        self.stream.poll_next(cx)
+    }
+}
+
+impl IntoIterator for Events {
+    type Item = Event;
+    type IntoIter = Blocking<Self>;
+
+    fn into_iter(self) -> Blocking<Self> {
+        Blocking::from(self)
+    }
+}
+
+impl From<Blocking<Self>> for Events {
+    fn from(events: Blocking<Self>) -> Self {
+        events.into_stream()
     }
 }

@@ -76,12 +76,13 @@ pub use gossip_core;
 #[cfg(feature = "encryption")]
 pub use gossip_core::SecretKey;
 pub use gossip_core::adapter::{
-    Answer, Clock, CloseError, Config, Counter, Durations, Faults, LeaveError, MapCopy, MapPage,
-    MapUpdate, MapView, MapWatch, MemberFilter, MemberStateWatch, MemberWithState, Message,
-    NameTaken, Next, NoAgreement, NotReady, NotReplicated, PageWatch, Query, QueryOutcome,
-    RequestError, SendError, SharedSet, SpawnError, StateView, StateWatch, StreamLimits,
-    StreamStatistics, TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus, TransportKind,
-    TransportStats, WriteError, transport,
+    Answer, Answers, Blocking, Clock, CloseError, Config, Counter, Durations, Faults, LeaveError,
+    MapCopy, MapPage, MapUpdate, MapView, MapWatch, MemberFilter, MemberStateWatch, MemberWatch,
+    MemberWithState, Message, Messages, NameTaken, Next, NoAgreement, NoEvent, NotReady,
+    NotReplicated, PageWatch, Queries, Query, QueryOutcome, RequestError, RingWatch, SendError,
+    SharedSet, SpawnError, StateView, StateWatch, StreamLimits, StreamStatistics, Subscription,
+    TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus, TransportKind, TransportStats, WriteError,
+    transport,
 };
 pub use gossip_core::adapter::{Metric, MetricKind, MetricSample};
 pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
@@ -98,9 +99,7 @@ pub use gossip_store::{Inspection, NotStored, OpenError, Store};
 
 pub use builder::Builder;
 pub use event_loop::EventLoop;
-pub use handle::{
-    Answers, Events, Handle, MemberWatch, Messages, Queries, RingWatch, Subscription,
-};
+pub use handle::{Events, Handle};
 pub use interfaces::parse_address;
 pub use lookup::resolve;
 pub use mapping::AddressMap;

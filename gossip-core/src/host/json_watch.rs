@@ -5,7 +5,7 @@ use core::task::{Poll, Waker};
 
 use serde::de::DeserializeOwned;
 
-use super::sources::{Source, poll_item};
+use super::sources::poll_item;
 use super::state::Host;
 use super::waiters::Interest;
 use super::waits::Waiter;
@@ -34,10 +34,11 @@ impl<T> JsonSource<T> {
     }
 }
 
-impl<T: DeserializeOwned> Source for JsonSource<T> {
-    type Item = Result<Option<T>, JsonError>;
-
-    fn poll_next(&mut self, waker: Option<&Waker>) -> Poll<Option<Self::Item>> {
+impl<T: DeserializeOwned> JsonSource<T> {
+    pub(super) fn poll_next(
+        &mut self,
+        waker: &Waker,
+    ) -> Poll<Option<Result<Option<T>, JsonError>>> {
         let Some(Ok(key)) = &self.key else {
             let error = self.key.take().and_then(Result::err);
             return Poll::Ready(error.map(|error| Err(error.into())));

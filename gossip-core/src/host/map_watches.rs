@@ -1,24 +1,17 @@
 //! The watches of a [`MapView`](super::MapView).
-//!
-//! Blocking and async handles share that type, so its watches serve both. They are streams, and
-//! convert into iterators: a type that was both would make `next()` ambiguous.
 
 use alloc::vec::Vec;
-use core::future::poll_fn;
 use core::pin::Pin;
 use core::task::{Context, Poll};
-use core::time::Duration;
-use std::sync::mpsc::RecvTimeoutError;
 
 use futures_core::Stream;
 #[cfg(feature = "json")]
 use serde::de::DeserializeOwned;
 
+use super::blocking::iterable;
 #[cfg(feature = "json")]
 use super::json_watch::JsonSource;
-use super::park::block_on;
 use super::prefix_watch::PrefixSource;
-use super::sources::Source;
 use crate::adapter::items::MapUpdate;
 use crate::base::key_value::{Key, Value};
 #[cfg(feature = "json")]
@@ -36,18 +29,11 @@ impl Stream for MapWatch {
     type Item = MapUpdate;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<MapUpdate>> {
-        self.0.poll_next(Some(cx.waker()))
+        self.0.poll_next(cx.waker())
     }
 }
 
-impl IntoIterator for MapWatch {
-    type Item = MapUpdate;
-    type IntoIter = Blocking<Self>;
-
-    fn into_iter(self) -> Blocking<Self> {
-        Blocking(self)
-    }
-}
+iterable!(MapWatch);
 
 /// A part of a snapshot or of a set of changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,14 +75,7 @@ impl Stream for PageWatch {
     }
 }
 
-impl IntoIterator for PageWatch {
-    type Item = MapPage;
-    type IntoIter = Blocking<Self>;
-
-    fn into_iter(self) -> Blocking<Self> {
-        Blocking(self)
-    }
-}
+iterable!(PageWatch);
 
 /// A JSON document in the shared map, whenever it changes. See
 /// [`MapView::watch_json`](super::MapView::watch_json).
@@ -111,44 +90,9 @@ impl<T: DeserializeOwned> Stream for JsonWatch<T> {
     type Item = Result<Option<T>, JsonError>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_next(Some(cx.waker()))
+        self.0.poll_next(cx.waker())
     }
 }
 
 #[cfg(feature = "json")]
-impl<T: DeserializeOwned> IntoIterator for JsonWatch<T> {
-    type Item = Result<Option<T>, JsonError>;
-    type IntoIter = Blocking<Self>;
-
-    fn into_iter(self) -> Blocking<Self> {
-        Blocking(self)
-    }
-}
-
-/// A watch as an iterator, which blocks its thread until the next item.
-#[derive(Debug)]
-pub struct Blocking<W>(pub(super) W);
-
-impl<W: Stream + Unpin> Blocking<W> {
-    /// Waits up to `timeout`, in real time, for the next item.
-    ///
-    /// # Errors
-    /// [`RecvTimeoutError::Disconnected`] if the node has stopped, so that no more items follow.
-    pub fn next_timeout(&mut self, timeout: Duration) -> Result<W::Item, RecvTimeoutError> {
-        let next = poll_fn(|cx| match Pin::new(&mut self.0).poll_next(cx) {
-            // The end of a time slice must not hide an item from a short timeout.
-            Poll::Pending => Pin::new(&mut self.0).poll_next(cx),
-            ready => ready,
-        });
-        let item = block_on(timeout, next).ok_or(RecvTimeoutError::Timeout)?;
-        item.ok_or(RecvTimeoutError::Disconnected)
-    }
-}
-
-impl<W: Stream + Unpin> Iterator for Blocking<W> {
-    type Item = W::Item;
-
-    fn next(&mut self) -> Option<W::Item> {
-        self.next_timeout(Duration::MAX).ok()
-    }
-}
+iterable!(JsonWatch<T>, T: DeserializeOwned);

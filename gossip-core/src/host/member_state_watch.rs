@@ -9,7 +9,7 @@ use core::{iter, mem};
 
 use futures_core::Stream;
 
-use super::map_watches::Blocking;
+use super::blocking::iterable;
 use super::sources::poll_item;
 use super::state::Host;
 use super::waiters::Interest;
@@ -125,7 +125,7 @@ impl Stream for MemberStateWatch {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let id = self.waiter.id();
         // One lock covers both reads, so that no member appears with another generation's state.
-        let changes = poll_item(&self.waiter, Some(cx.waker()), |state| {
+        let changes = poll_item(&self.waiter, cx.waker(), |state| {
             if self.revision == 0 && !state.may_begin_watch() {
                 return None;
             }
@@ -155,14 +155,7 @@ impl Stream for MemberStateWatch {
     }
 }
 
-impl IntoIterator for MemberStateWatch {
-    type Item = Vec<MemberWithState>;
-    type IntoIter = Blocking<Self>;
-
-    fn into_iter(self) -> Blocking<Self> {
-        Blocking(self)
-    }
-}
+iterable!(MemberStateWatch);
 
 impl Drop for MemberStateWatch {
     fn drop(&mut self) {

@@ -4,10 +4,14 @@
 //! many as it can hold, and none is lost between the node and the application.
 
 use alloc::vec::Vec;
-use core::task::{Poll, Waker};
+use core::pin::Pin;
+use core::task::{Context, Poll};
 use core::time::Duration;
 
-use super::sources::{Source, poll_item};
+use futures_core::Stream;
+
+use super::blocking::iterable;
+use super::sources::poll_item;
 use super::state::{Host, State};
 use super::waiters::Interest;
 use super::waits::{Waiter, yield_on_error};
@@ -17,18 +21,21 @@ use crate::api::message::MessageId;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, KeyError, Value};
 
-/// The source of `Messages`.
+/// The incoming direct messages of one topic. See `Handle::messages`.
+///
+/// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
+/// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
 #[derive(Debug)]
-pub struct MessageSource {
+pub struct Messages {
     waiter: Waiter,
     topic: Key,
 }
 
-impl Source for MessageSource {
+impl Stream for Messages {
     type Item = Message;
 
-    fn poll_next(&mut self, waker: Option<&Waker>) -> Poll<Option<Message>> {
-        poll_item(&self.waiter, waker, |state| {
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Message>> {
+        poll_item(&self.waiter, cx.waker(), |state| {
             let (from, topic, payload) = state.node.poll_topic(&self.topic)?;
             Some(Message {
                 from,
@@ -39,7 +46,9 @@ impl Source for MessageSource {
     }
 }
 
-impl Drop for MessageSource {
+iterable!(Messages);
+
+impl Drop for Messages {
     fn drop(&mut self) {
         let state = &mut *self.waiter.lock();
         (state.router).stop_receiving(&mut state.node, self.waiter.id());
@@ -75,18 +84,18 @@ impl Drop for SendWait {
     }
 }
 
-/// [`handle_methods`](crate::handle_methods) documents these operations.
+/// `Handle` documents these operations.
 impl Host {
     /// Adds a receiver for the messages of a topic.
     ///
     /// # Errors
     /// The topic is not a valid key.
-    pub fn messages(&self, topic: &str) -> Result<MessageSource, KeyError> {
+    pub fn messages(&self, topic: &str) -> Result<Messages, KeyError> {
         let topic = Key::parse_short(topic)?;
         let waiter = Waiter::new(self, Interest::Item);
         let state = &mut *self.lock();
         (state.router).receive(&mut state.node, topic.clone(), waiter.id());
-        Ok(MessageSource { waiter, topic })
+        Ok(Messages { waiter, topic })
     }
 
     /// Sends a best-effort message.

@@ -25,6 +25,16 @@ pub fn block_on<T>(timeout: Duration, future: impl Future<Output = T>) -> Option
     }
 }
 
+/// Blocks until `future` completes.
+pub fn complete<T>(future: impl Future<Output = T>) -> T {
+    let mut future = pin!(future);
+    loop {
+        if let Some(output) = block_on(Duration::MAX, future.as_mut()) {
+            return output;
+        }
+    }
+}
+
 struct Unpark(Thread);
 
 impl Wake for Unpark {

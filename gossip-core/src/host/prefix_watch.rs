@@ -12,7 +12,6 @@ use core::mem::take;
 use core::task::{Poll, Waker};
 
 use super::map_watches::MapPage;
-use super::sources::Source;
 use super::state::Host;
 use super::waiters::Interest;
 use super::waits::Waiter;
@@ -84,7 +83,7 @@ impl Host {
 }
 
 impl PrefixSource {
-    fn step(&mut self, waker: Option<&Waker>, budget: usize) -> Poll<Step> {
+    fn step(&mut self, waker: &Waker, budget: usize) -> Poll<Step> {
         let id = self.waiter.id().0;
         let is_idle = self.is_idle;
         self.waiter.check(waker, |state| {
@@ -130,7 +129,7 @@ impl PrefixSource {
 
     /// Yields one step instead of assembling an item. A source is polled in only one of these ways.
     pub(super) fn poll_page(&mut self, waker: &Waker) -> Poll<Option<MapPage>> {
-        match core::task::ready!(self.step(Some(waker), MAX_BYTES_PER_PAGE)) {
+        match core::task::ready!(self.step(waker, MAX_BYTES_PER_PAGE)) {
             Step::Ended => Poll::Ready(None),
             Step::Overflowed => {
                 self.restart();
@@ -182,35 +181,29 @@ impl PrefixSource {
     }
 }
 
-impl Source for PrefixSource {
-    type Item = MapUpdate;
-
-    fn poll_next(&mut self, waker: Option<&Waker>) -> Poll<Option<MapUpdate>> {
-        loop {
-            match core::task::ready!(self.step(waker, MAX_BYTES_PER_STEP)) {
-                Step::Ended => return Poll::Ready(None),
-                Step::Overflowed => self.restart(),
-                Step::Read {
-                    entries,
-                    is_complete,
-                } => {
-                    self.absorb(entries);
-                    if is_complete {
-                        let changes = MapUpdate::Changes(take(&mut self.changes));
-                        let snapshot = self.snapshot.take().map(MapUpdate::Snapshot);
-                        return Poll::Ready(Some(snapshot.unwrap_or(changes)));
-                    }
-                    if self.changes.len() > MAX_CHANGED_KEYS {
-                        self.restart();
-                    }
+impl PrefixSource {
+    pub(super) fn poll_next(&mut self, waker: &Waker) -> Poll<Option<MapUpdate>> {
+        match core::task::ready!(self.step(waker, MAX_BYTES_PER_STEP)) {
+            Step::Ended => return Poll::Ready(None),
+            Step::Overflowed => self.restart(),
+            Step::Read {
+                entries,
+                is_complete,
+            } => {
+                self.absorb(entries);
+                if is_complete {
+                    let changes = MapUpdate::Changes(take(&mut self.changes));
+                    let snapshot = self.snapshot.take().map(MapUpdate::Snapshot);
+                    return Poll::Ready(Some(snapshot.unwrap_or(changes)));
+                }
+                if self.changes.len() > MAX_CHANGED_KEYS {
+                    self.restart();
                 }
             }
-            // The executor's other tasks, which may include the node, run between two steps.
-            if let Some(waker) = waker {
-                waker.wake_by_ref();
-                return Poll::Pending;
-            }
         }
+        // The executor's other tasks, which may include the node, run between two steps.
+        waker.wake_by_ref();
+        Poll::Pending
     }
 }
 

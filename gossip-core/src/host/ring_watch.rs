@@ -1,27 +1,34 @@
 //! Placement rings that follow the membership.
 
 use alloc::vec::Vec;
-use core::task::{Poll, Waker, ready};
+use core::pin::Pin;
+use core::task::{Context, Poll, ready};
 
-use super::sources::{MemberSource, Source};
+use futures_core::Stream;
+
+use super::blocking::iterable;
+use super::sources::MemberWatch;
 use super::state::Host;
 use crate::adapter::items::MemberFilter;
 use crate::node::{Member, Status};
 use crate::placement::{Ring, Site};
 
-/// The source of a `RingWatch`.
+/// The placement ring, at once and then whenever it changes. See `Handle::watch_ring`.
+///
+/// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
+/// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
 #[derive(Debug)]
-pub struct RingSource {
-    members: MemberSource,
+pub struct RingWatch {
+    members: MemberWatch,
     /// The digest of the ring that was last yielded.
     yielded: Option<u64>,
 }
 
-impl Source for RingSource {
+impl Stream for RingWatch {
     type Item = Ring;
 
-    fn poll_next(&mut self, waker: Option<&Waker>) -> Poll<Option<Ring>> {
-        while let Some(members) = ready!(self.members.poll_next(waker)) {
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Ring>> {
+        while let Some(members) = ready!(Pin::new(&mut self.members).poll_next(cx)) {
             let ring = Ring::from_members(&members);
             if self.yielded.replace(ring.digest()) != Some(ring.digest()) {
                 return Poll::Ready(Some(ring));
@@ -30,6 +37,8 @@ impl Source for RingSource {
         Poll::Ready(None)
     }
 }
+
+iterable!(RingWatch);
 
 impl Host {
     /// The ring of the members that are up and match a filter.
@@ -47,8 +56,8 @@ impl Host {
 
     /// Adds a watch of [`Host::ring`].
     #[must_use]
-    pub fn watch_ring(&self, filter: MemberFilter) -> RingSource {
-        RingSource {
+    pub fn watch_ring(&self, filter: MemberFilter) -> RingWatch {
+        RingWatch {
             members: self.watch_members(filter),
             yielded: None,
         }

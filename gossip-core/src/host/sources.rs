@@ -1,9 +1,13 @@
-//! The consumers behind the adapters' iterators and streams. Dropping one removes its state.
+//! The streams of events, members, queries and answers. Dropping one removes its state.
 
 use alloc::vec::Vec;
-use core::task::{Poll, Waker};
+use core::pin::Pin;
+use core::task::{Context, Poll, Waker};
 use core::time::Duration;
 
+use futures_core::Stream;
+
+use super::blocking::iterable;
 use super::state::{Host, State};
 use super::waiters::Interest;
 use super::waits::Waiter;
@@ -14,20 +18,10 @@ use crate::base::key_value::{Key, KeyError, Value};
 use crate::base::query_id::{AnswerToken, QueryId, Targets};
 use crate::node::MemberSnapshot;
 
-/// A sequence of items from a node. It does not keep the node running.
-pub trait Source {
-    /// The type of the items.
-    type Item;
-
-    /// Polls for the next item. `None` means that there will be no more. If it returns `Pending`,
-    /// `waker` is woken when there may be an item.
-    fn poll_next(&mut self, waker: Option<&Waker>) -> Poll<Option<Self::Item>>;
-}
-
 /// Returns the item that `take` finds, or the end if there is none and the node has ended.
 pub(super) fn poll_item<T>(
     waiter: &Waiter,
-    waker: Option<&Waker>,
+    waker: &Waker,
     take: impl FnOnce(&mut State) -> Option<T>,
 ) -> Poll<Option<T>> {
     let item = waiter.check(waker, |state| match take(state) {
@@ -41,61 +35,80 @@ pub(super) fn poll_item<T>(
     item
 }
 
-/// The source of a `Subscription`.
+/// An independent consumer of a node's events, from `Handle::subscribe` or `Handle::broadcasts`.
+///
+/// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
+/// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
 #[derive(Debug)]
-pub struct EventSource(Waiter);
+pub struct Subscription(Waiter);
 
-impl Source for EventSource {
+impl Stream for Subscription {
     type Item = Event;
 
-    fn poll_next(&mut self, waker: Option<&Waker>) -> Poll<Option<Event>> {
-        poll_item(&self.0, waker, |state| state.router.next_event(self.0.id()))
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
+        poll_item(&self.0, cx.waker(), |state| {
+            state.router.next_event(self.0.id())
+        })
     }
 }
 
-impl Drop for EventSource {
+iterable!(Subscription);
+
+impl Drop for Subscription {
     fn drop(&mut self) {
         self.0.lock().router.unsubscribe(self.0.id());
     }
 }
 
-/// The source of a `MemberWatch`.
+/// The list of members, at once and then whenever it changes. See `Handle::watch_members`.
+///
+/// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
+/// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
 #[derive(Debug)]
-pub struct MemberSource(Waiter);
+pub struct MemberWatch(Waiter);
 
-impl Source for MemberSource {
+impl Stream for MemberWatch {
     type Item = Vec<MemberSnapshot>;
 
-    fn poll_next(&mut self, waker: Option<&Waker>) -> Poll<Option<Self::Item>> {
-        poll_item(&self.0, waker, |state| {
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        poll_item(&self.0, cx.waker(), |state| {
             state.member_views.refresh(&state.node, &mut state.waiters);
             state.member_views.take(&state.node, self.0.id())
         })
     }
 }
 
-impl Drop for MemberSource {
+iterable!(MemberWatch);
+
+impl Drop for MemberWatch {
     fn drop(&mut self) {
         self.0.lock().member_views.remove(self.0.id());
     }
 }
 
-/// The source of `Queries`.
+/// The incoming queries of one topic. See `Handle::queries`.
+///
+/// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
+/// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
 #[derive(Debug)]
-pub struct QuerySource {
+pub struct Queries {
     waiter: Waiter,
     topic: Key,
 }
 
-impl Source for QuerySource {
+impl Stream for Queries {
     type Item = Query;
 
-    fn poll_next(&mut self, waker: Option<&Waker>) -> Poll<Option<Query>> {
-        poll_item(&self.waiter, waker, |state| state.next_query(&self.topic))
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Query>> {
+        poll_item(&self.waiter, cx.waker(), |state| {
+            state.next_query(&self.topic)
+        })
     }
 }
 
-impl Drop for QuerySource {
+iterable!(Queries);
+
+impl Drop for Queries {
     fn drop(&mut self) {
         let state = &mut *self.waiter.lock();
         let id = self.waiter.id();
@@ -106,29 +119,34 @@ impl Drop for QuerySource {
     }
 }
 
-/// The source of `Answers`.
+/// The answers to a query, until it is done. See `Handle::query`.
+///
+/// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
+/// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
 #[derive(Debug)]
-pub struct AnswerSource {
+pub struct Answers {
     waiter: Waiter,
     query: QueryId,
     outcome: Option<QueryOutcome>,
 }
 
-impl AnswerSource {
-    /// How the query ended, once all its answers have been taken.
+impl Answers {
+    /// How the query ended. `None` until the end of the answers has been reached, and also if the
+    /// node was shut down before the query was done.
     #[must_use]
     pub const fn outcome(&self) -> Option<&QueryOutcome> {
         self.outcome.as_ref()
     }
 }
 
-impl Source for AnswerSource {
+impl Stream for Answers {
     type Item = Answer;
 
-    fn poll_next(&mut self, waker: Option<&Waker>) -> Poll<Option<Answer>> {
-        self.waiter.check(waker, |state| {
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Answer>> {
+        let this = self.get_mut();
+        this.waiter.check(cx.waker(), |state| {
             let has_ended = state.has_ended();
-            let Some(open) = state.router.query(self.query) else {
+            let Some(open) = state.router.query(this.query) else {
                 return Poll::Ready(None);
             };
             let answer = open.answers.pop_front();
@@ -136,15 +154,17 @@ impl Source for AnswerSource {
                 return Poll::Pending;
             }
             if answer.is_none() {
-                self.outcome = open.is_done.then(|| core::mem::take(&mut open.outcome));
-                state.router.close_query(&mut state.node, self.query);
+                this.outcome = open.is_done.then(|| core::mem::take(&mut open.outcome));
+                state.router.close_query(&mut state.node, this.query);
             }
             Poll::Ready(answer)
         })
     }
 }
 
-impl Drop for AnswerSource {
+iterable!(Answers);
+
+impl Drop for Answers {
     fn drop(&mut self) {
         let state = &mut *self.waiter.lock();
         state.router.close_query(&mut state.node, self.query);
@@ -152,48 +172,48 @@ impl Drop for AnswerSource {
     }
 }
 
-/// [`handle_methods`](crate::handle_methods) documents these operations.
+/// `Handle` documents these operations.
 impl Host {
     /// Adds an event consumer.
     #[must_use]
-    pub fn subscribe(&self) -> EventSource {
+    pub fn subscribe(&self) -> Subscription {
         let waiter = Waiter::new(self, Interest::Item);
         let state = &mut *self.lock();
         state.router.subscribe(&mut state.node, waiter.id());
-        EventSource(waiter)
+        Subscription(waiter)
     }
 
     /// Adds a consumer of the broadcasts of one topic.
     ///
     /// # Errors
     /// The topic is not a valid key.
-    pub fn broadcasts(&self, topic: &str) -> Result<EventSource, KeyError> {
+    pub fn broadcasts(&self, topic: &str) -> Result<Subscription, KeyError> {
         let topic = Key::parse_short(topic)?;
         let waiter = Waiter::new(self, Interest::Item);
         let state = &mut *self.lock();
         (state.router).subscribe_to_broadcasts(&mut state.node, waiter.id(), topic);
-        Ok(EventSource(waiter))
+        Ok(Subscription(waiter))
     }
 
     /// Adds a membership watch.
     #[must_use]
-    pub fn watch_members(&self, filter: MemberFilter) -> MemberSource {
+    pub fn watch_members(&self, filter: MemberFilter) -> MemberWatch {
         let waiter = Waiter::new(self, Interest::Item);
         let state = &mut *self.lock();
         (state.member_views).add(&state.node, waiter.id(), filter, &mut state.waiters);
-        MemberSource(waiter)
+        MemberWatch(waiter)
     }
 
     /// Adds a server for the queries of a topic.
     ///
     /// # Errors
     /// The topic is not a valid key.
-    pub fn queries(&self, topic: &str) -> Result<QuerySource, KeyError> {
+    pub fn queries(&self, topic: &str) -> Result<Queries, KeyError> {
         let topic = Key::parse_short(topic)?;
         let waiter = Waiter::new(self, Interest::Item);
         let state = &mut *self.lock();
         (state.router).serve(&mut state.node, topic.clone(), waiter.id());
-        Ok(QuerySource { waiter, topic })
+        Ok(Queries { waiter, topic })
     }
 
     /// Starts a query.
@@ -206,12 +226,12 @@ impl Host {
         topic: &str,
         payload: Vec<u8>,
         timeout: Duration,
-    ) -> Result<AnswerSource, SendError> {
+    ) -> Result<Answers, SendError> {
         let (name, payload) = (Key::new(topic)?, Value::new(payload)?);
         let waiter = Waiter::new(self, Interest::Item);
         let id = QueryId(self.lock().router.random_id(waiter.id()));
         // Declared before the guard, because dropping it after an error takes the lock.
-        let source = AnswerSource {
+        let source = Answers {
             waiter,
             query: id,
             outcome: None,

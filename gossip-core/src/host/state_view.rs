@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use futures_core::Stream;
 
-use super::map_watches::Blocking;
+use super::blocking::iterable;
 use super::member_state_watch::MemberStateWatch;
 use super::sources::poll_item;
 use super::state::Host;
@@ -167,7 +167,7 @@ impl Stream for StateWatch {
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<StateUpdate>> {
         let Self { waiter, has_begun } = self.get_mut();
-        poll_item(waiter, Some(cx.waker()), |state| {
+        poll_item(waiter, cx.waker(), |state| {
             *has_begun = *has_begun || state.may_begin_watch();
             if !*has_begun {
                 return None;
@@ -178,14 +178,7 @@ impl Stream for StateWatch {
     }
 }
 
-impl IntoIterator for StateWatch {
-    type Item = StateUpdate;
-    type IntoIter = Blocking<Self>;
-
-    fn into_iter(self) -> Blocking<Self> {
-        Blocking(self)
-    }
-}
+iterable!(StateWatch);
 
 impl Drop for StateWatch {
     fn drop(&mut self) {

@@ -24,6 +24,14 @@ use crate::adapter::transport::Datagrams;
 use crate::base::key_value::Value;
 use crate::base::time::Instant;
 
+trait PollWith: futures_core::Stream + Unpin {
+    fn poll_with(&mut self, waker: &Waker) -> Poll<Option<Self::Item>> {
+        core::pin::Pin::new(self).poll_next(&mut Context::from_waker(waker))
+    }
+}
+
+impl<S: futures_core::Stream + Unpin> PollWith for S {}
+
 thread_local! {
     static ELAPSED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
@@ -307,7 +315,10 @@ fn a_dropped_event_loop_ends_every_wait() {
         poll(joined, probe(&host, &wakeups)),
         Poll::Ready(Err(_))
     ));
-    assert_eq!(events.try_next(), Poll::Ready(None));
+    assert_eq!(
+        events.poll_next(&Context::from_waker(Waker::noop())),
+        Poll::Ready(None)
+    );
 }
 
 #[test]
@@ -355,15 +366,15 @@ fn a_snapshot_is_read_in_steps_and_includes_the_writes_between_them() {
         put_at(&host, &alloc::format!("k{n:04}"), "old");
     }
     let (mut watch, wakeups) = (watch_unsynced(&host, "k"), Arc::default());
-    assert!(watch.poll_next(Some(&probe(&host, &wakeups))).is_pending());
+    assert!(watch.poll_next(&probe(&host, &wakeups)).is_pending());
     assert_eq!(wakeups.load(SeqCst), 1, "the next step is scheduled");
     put_at(&host, "k0000", "new");
     put_at(&host, "k", "new");
     host.delete(Key::new("k0001").unwrap()).unwrap();
     let entries = host.read(|node| crate::adapter::reads::entries(node, "k"));
     let snapshot = crate::adapter::MapUpdate::Snapshot(entries.into_iter().collect());
-    assert_eq!(watch.poll_next(None), Poll::Ready(Some(snapshot)));
-    assert!(watch.poll_next(None).is_pending());
+    assert_eq!(watch.poll_next(Waker::noop()), Poll::Ready(Some(snapshot)));
+    assert!(watch.poll_next(Waker::noop()).is_pending());
 }
 
 #[test]
@@ -402,13 +413,10 @@ fn watches_are_woken_only_by_changes_of_their_view() {
     let wakeups = Arc::default();
     for is_first in [true, false] {
         assert_eq!(
-            members.poll_next(Some(&probe(&host, &wakeups))).is_ready(),
+            members.poll_with(&probe(&host, &wakeups)).is_ready(),
             is_first
         );
-        assert_eq!(
-            keys.poll_next(Some(&probe(&host, &wakeups))).is_ready(),
-            is_first
-        );
+        assert_eq!(keys.poll_next(&probe(&host, &wakeups)).is_ready(), is_first);
     }
     set("role", "web");
     put_at(&host, "x/1", "v");
@@ -437,14 +445,14 @@ fn a_prefix_watch_overtakes_a_writer_of_large_values() {
     ELAPSED.set(Duration::from_secs(5));
     turn(&mut driver);
     let (mut watch, wakeups) = (host.watch_prefix("k"), Arc::default());
-    assert!(watch.poll_next(None).is_ready());
+    assert!(watch.poll_next(Waker::noop()).is_ready());
     let is_delivered = (0..8).any(|round| {
         for key in ["k1", "k2", "k3"] {
             let value = Value::new(vec![round; crate::MAX_MAP_VALUE]).unwrap();
             host.command(Command::put(Key::new(key).unwrap(), value))
                 .unwrap();
         }
-        watch.poll_next(Some(&probe(&host, &wakeups))).is_ready()
+        watch.poll_next(&probe(&host, &wakeups)).is_ready()
     });
     assert!(is_delivered);
 }
@@ -453,16 +461,12 @@ fn a_prefix_watch_overtakes_a_writer_of_large_values() {
 fn events_are_diverted_only_while_a_consumer_exists() {
     let (host, mut events, _driver) = joining(None);
     let (mut subscription, wakeups) = (host.subscribe(), Arc::default());
-    assert!(
-        subscription
-            .poll_next(Some(&probe(&host, &wakeups)))
-            .is_pending()
-    );
+    assert!(subscription.poll_with(&probe(&host, &wakeups)).is_pending());
     host.command(put()).unwrap();
     assert_eq!(wakeups.load(SeqCst), 1);
-    let event = events.try_next();
+    let event = events.poll_next(&Context::from_waker(Waker::noop()));
     assert!(event.is_ready());
-    assert_eq!(subscription.poll_next(None), event);
+    assert_eq!(subscription.poll_with(Waker::noop()), event);
     drop(subscription);
     assert!(!host.read(Node::is_diverting));
 }
@@ -484,7 +488,7 @@ fn the_unread_messages_of_dropped_receivers_are_bounded() {
         let unread = topics.map(|topic| {
             let mut receiver = host.messages(topic).unwrap();
             (0..)
-                .take_while(|_| receiver.poll_next(None).is_ready())
+                .take_while(|_| receiver.poll_with(Waker::noop()).is_ready())
                 .count()
         });
         let expected = match keeps_events {
@@ -503,7 +507,7 @@ fn without_events_only_topics_with_a_receiver_are_accepted() {
     drop(events);
     assert!(!send_to_self(&host, "job"));
     let mut receiver = host.messages("job").unwrap();
-    assert!(receiver.poll_next(None).is_ready());
+    assert!(receiver.poll_with(Waker::noop()).is_ready());
     assert!(send_to_self(&host, "job"));
 }
 

@@ -57,22 +57,19 @@ impl Waiter {
         result
     }
 
-    /// Like [`Waiter::poll`], for a stream: it yields when its [`TimeSlice`] is used up. Without a
-    /// waker, it neither yields nor registers anything.
+    /// Like [`Waiter::poll`], for a stream: it yields when its [`TimeSlice`] is used up.
     pub(super) fn check<T>(
         &self,
-        waker: Option<&Waker>,
+        waker: &Waker,
         check: impl FnOnce(&mut State) -> Poll<T>,
     ) -> Poll<T> {
-        let result = match waker {
-            // A no-op waker has no data. Its caller, such as `now_or_never`, takes `Pending` to mean
-            // that the stream is empty.
-            Some(waker) if !waker.data().is_null() && !self.slice().admit(self.host.now()) => {
-                waker.wake_by_ref();
-                Poll::Pending
-            }
-            Some(waker) => self.poll(waker, check),
-            None => check(&mut self.lock()),
+        // A no-op waker has no data. Its caller, such as `now_or_never`, takes `Pending` to mean
+        // that the stream is empty.
+        let result = if waker.data().is_null() || self.slice().admit(self.host.now()) {
+            self.poll(waker, check)
+        } else {
+            waker.wake_by_ref();
+            Poll::Pending
         };
         if result.is_pending() {
             self.slice().end();
@@ -136,14 +133,7 @@ impl EventStream {
 
     /// Polls for the next event. `None` means that the node has ended and the queue is empty.
     pub fn poll_next(&mut self, cx: &Context<'_>) -> Poll<Option<Event>> {
-        poll_item(&self.waiter, Some(cx.waker()), |state| {
-            state.node.poll_event()
-        })
-    }
-
-    /// Like [`EventStream::poll_next`], without registering a waker.
-    pub fn try_next(&mut self) -> Poll<Option<Event>> {
-        poll_item(&self.waiter, None, |state| state.node.poll_event())
+        poll_item(&self.waiter, cx.waker(), |state| state.node.poll_event())
     }
 }
 

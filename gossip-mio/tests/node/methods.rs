@@ -1,14 +1,13 @@
 //! The handle methods for members, attributes, counters, sets and JSON documents.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-use std::sync::mpsc::RecvTimeoutError;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use gossip_mio::gossip_core::{self, MAX_KEY, MAX_MAP_KEY, MAX_MAP_VALUE, MAX_VALUE};
 use gossip_mio::{
-    CommandError, Config, Event, Events, HandOver, Handle, Key, KeyError, LeaveError, NodeId,
-    NotReplicated, RequestError, Value, ValueError, WriteError, spawn,
+    CommandError, Config, Event, Events, HandOver, Handle, Key, KeyError, LeaveError, NoEvent,
+    NodeId, NotReplicated, RequestError, Value, ValueError, WriteError, spawn,
 };
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -106,12 +105,9 @@ fn a_blocking_request_and_a_blocking_watch_time_out() {
     assert_eq!(late, Err(RequestError::TimedOut));
     let mut watch = a.map().watch_prefix("").into_iter();
     assert!(watch.next().is_some());
-    assert_eq!(watch.next_timeout(short), Err(RecvTimeoutError::Timeout));
+    assert_eq!(watch.next_timeout(short), Err(NoEvent::Yet));
     a.shutdown();
-    assert_eq!(
-        watch.next_timeout(LIMIT),
-        Err(RecvTimeoutError::Disconnected)
-    );
+    assert_eq!(watch.next_timeout(LIMIT), Err(NoEvent::Ended));
 }
 
 #[test]

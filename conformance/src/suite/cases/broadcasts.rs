@@ -23,9 +23,9 @@ pub(super) fn burst<A: Adapter>(stage: &Stage<A>) -> Check {
     ok(sender.broadcast("other", ""))?;
     let text = |number: u64| format!("{number:0100}");
     for number in 2..=BURST {
-        ok(sender.broadcast("news", &text(number)))?;
+        ok(sender.broadcast("news", text(number)))?;
     }
-    ok(sender.set("role", &"x".repeat(1000)))?;
+    ok(sender.set("role", "x".repeat(1000)))?;
     for expected in 2..=BURST {
         match next(stage, &mut news)? {
             Event::Broadcast {

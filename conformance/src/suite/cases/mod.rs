@@ -197,7 +197,7 @@ fn case<A>(name: &'static str, run: fn(&Stage<A>) -> Check) -> Case<A> {
     }
 }
 
-/// A case that needs the adapter's [`Calls`](super::Calls).
+/// A case that needs a [`gossip_net::Handle`].
 fn call<A: Adapter>(name: &'static str, run: fn(&Stage<A>) -> Check) -> Case<A> {
     case(name, run).unless(streams::unsupported)
 }

@@ -14,9 +14,9 @@ pub(super) fn unsupported<A: Adapter>(adapter: &A) -> Option<&'static str> {
     (adapter.calls().is_none()).then_some(NO_CALLS)
 }
 
-pub(super) fn calls<'a, A: Adapter>(stage: &Stage<A>, peer: &'a Peer<A>) -> Check<&'a dyn Calls> {
+pub(super) fn calls<'a, A: Adapter>(stage: &Stage<A>, peer: &'a Peer<A>) -> Check<Calls<'a>> {
     match stage.adapter.calls() {
-        Some(get) => Ok(get(&peer.handle)),
+        Some(get) => Ok(Calls(get(&peer.handle))),
         None => fail("the adapter has no calls"),
     }
 }

@@ -80,7 +80,7 @@ fn a_coalesced_write_wakes_local_consumers_at_once() {
     sleeper.advance(STEP);
     let waker = probe(&host, &wakeups);
     while events.poll_next(&Context::from_waker(&waker)).is_ready() {}
-    while watch.poll_next(Some(&waker)).is_ready() {}
+    while watch.poll_next(&waker).is_ready() {}
     put_at(&host, "k", "second");
     assert!(sleeper.driver.poll_work(Waker::noop()).is_pending());
     assert_eq!(wakeups.load(SeqCst), 2);

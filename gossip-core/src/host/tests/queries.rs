@@ -47,7 +47,7 @@ impl Pair {
         }
     }
 
-    fn ask(&mut self, topic: &str) -> AnswerSource {
+    fn ask(&mut self, topic: &str) -> Answers {
         let timeout = Duration::from_secs(60);
         let answers = self.client.query(Targets::All, topic, vec![], timeout);
         self.run(Duration::from_millis(200));
@@ -55,21 +55,22 @@ impl Pair {
     }
 }
 
-fn is_refused(answers: &mut AnswerSource) -> bool {
-    answers.poll_next(None) == Poll::Ready(None) && answers.outcome().unwrap().overloaded.len() == 1
+fn is_refused(answers: &mut Answers) -> bool {
+    answers.poll_with(Waker::noop()) == Poll::Ready(None)
+        && answers.outcome().unwrap().overloaded.len() == 1
 }
 
 #[test]
 fn a_query_is_refused_only_while_its_topic_has_no_consumer() {
     let (mut pair, events) = Pair::new();
-    assert!(pair.ask("new").poll_next(None).is_pending());
+    assert!(pair.ask("new").poll_with(Waker::noop()).is_pending());
     drop(events);
     let _others = (pair.server.queries("old"), pair.server.broadcasts("new"));
     assert!(is_refused(&mut pair.ask("new")));
 
     let mut subscription = pair.server.subscribe();
-    assert!(pair.ask("new").poll_next(None).is_pending());
-    let event = subscription.poll_next(None);
+    assert!(pair.ask("new").poll_with(Waker::noop()).is_pending());
+    let event = subscription.poll_with(Waker::noop());
     assert!(matches!(event, Poll::Ready(Some(Event::Query { .. }))));
     drop(subscription);
     assert!(is_refused(&mut pair.ask("new")));
@@ -80,7 +81,7 @@ fn a_dropped_server_refuses_its_unread_queries_and_can_answer_the_others() {
     let (mut pair, _) = Pair::new();
     let mut queries = pair.server.queries("load").unwrap();
     let (mut read, mut unread) = (pair.ask("load"), pair.ask("load"));
-    let Poll::Ready(Some(query)) = queries.poll_next(None) else {
+    let Poll::Ready(Some(query)) = queries.poll_with(Waker::noop()) else {
         panic!("the query has arrived");
     };
     drop(queries);
@@ -88,7 +89,10 @@ fn a_dropped_server_refuses_its_unread_queries_and_can_answer_the_others() {
     assert!(is_refused(&mut unread));
     pair.server.answer(query.token, vec![]).unwrap();
     pair.run(Duration::from_millis(100));
-    assert!(matches!(read.poll_next(None), Poll::Ready(Some(_))));
+    assert!(matches!(
+        read.poll_with(Waker::noop()),
+        Poll::Ready(Some(_))
+    ));
 }
 
 #[test]
@@ -101,13 +105,19 @@ fn a_leave_waits_for_an_answer_and_for_a_first_message() {
     pair.server.send(client, "bye", vec![]).unwrap();
     pair.server.command(Command::Leave).unwrap();
     pair.run(Duration::from_secs(2));
-    let Poll::Ready(Some(query)) = queries.poll_next(None) else {
+    let Poll::Ready(Some(query)) = queries.poll_with(Waker::noop()) else {
         panic!("the query has arrived");
     };
     pair.server.answer(query.token, vec![]).unwrap();
     pair.run(Duration::from_millis(100));
-    assert!(matches!(answers.poll_next(None), Poll::Ready(Some(_))));
-    assert!(matches!(messages.poll_next(None), Poll::Ready(Some(_))));
+    assert!(matches!(
+        answers.poll_with(Waker::noop()),
+        Poll::Ready(Some(_))
+    ));
+    assert!(matches!(
+        messages.poll_with(Waker::noop()),
+        Poll::Ready(Some(_))
+    ));
 }
 
 #[test]
@@ -118,7 +128,10 @@ fn a_first_message_arrives_although_the_node_declares_its_leave_at_once() {
     pair.server.send(client, "bye", vec![]).unwrap();
     pair.server.command(Command::Leave).unwrap();
     pair.run(Duration::from_secs(2));
-    assert!(matches!(messages.poll_next(None), Poll::Ready(Some(_))));
+    assert!(matches!(
+        messages.poll_with(Waker::noop()),
+        Poll::Ready(Some(_))
+    ));
 }
 
 #[test]

@@ -1,17 +1,10 @@
-//! The public API.
+//! Starting a node.
 
 use std::net::UdpSocket;
-use std::pin::Pin;
-use std::task::{Context, Poll};
-use std::time::Duration;
 
-use futures_core::Stream;
-use futures_lite::future::or;
-use gossip_core::Event;
 use gossip_core::adapter::transport::Transport;
 use gossip_core::adapter::{Config, SpawnError};
-use gossip_core::host::Host;
-use gossip_net::Tls;
+use gossip_net::{Events, Handle};
 #[cfg(feature = "store")]
 use gossip_store::Store;
 
@@ -72,61 +65,6 @@ impl Builder {
     /// # Errors
     /// [`SpawnError`] gives the cause and the remedy. Nothing is left running.
     pub async fn spawn(self) -> Result<(Handle, Events), SpawnError> {
-        let (handle, events) = task::spawn(self.0).await?;
-        Ok((Handle(handle), Events(events)))
-    }
-}
-
-/// A handle to a running node, usable from any task or thread. Clones refer to the same node.
-///
-/// It converts into a [`gossip_net::Handle`], for a service that also runs elsewhere.
-///
-#[doc = gossip_core::handle_tasks!()]
-#[derive(Clone, Debug)]
-pub struct Handle(gossip_net::Handle);
-
-impl From<Handle> for gossip_net::Handle {
-    fn from(handle: Handle) -> Self {
-        handle.0
-    }
-}
-
-gossip_core::handle_methods!(async);
-
-/// # TLS
-impl Handle {
-    /// The node's TLS credentials, to reload them or read their status. `None` without
-    /// [`Config::tls`].
-    #[must_use]
-    pub const fn tls(&self) -> Option<&Tls> {
-        self.0.tls()
-    }
-
-    fn host(&self) -> &Host {
-        self.0.host()
-    }
-
-    /// Runs `future`. Returns `None` if `timeout` elapses or the node ends first.
-    async fn within<T>(&self, timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
-        let ended = async {
-            let _ = self.0.join().await;
-            None
-        };
-        let completed = async { Some(future.await) };
-        task::within(timeout, or(completed, ended)).await?
-    }
-}
-
-gossip_core::stream_types!(async);
-
-/// A node's events, as a stream that ends when the node has stopped.
-#[derive(Debug)]
-pub struct Events(gossip_net::Events);
-
-impl Stream for Events {
-    type Item = Event;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
-        self.0.poll_event(cx)
+        task::spawn(self.0).await
     }
 }

@@ -1,0 +1,178 @@
+//! The handle methods for requests, messages and broadcasts.
+
+use std::time::Duration;
+
+use gossip_core::AnswerToken;
+
+use super::Handle;
+use crate::{
+    Answers, Command, Key, KeyError, Messages, NodeId, Queries, RequestError, SendError,
+    Subscription, Targets, Value, WriteError,
+};
+
+/// # Requests and messages
+///
+/// Use [`request`](Self::request) for one answer, [`query`](Self::query) for several, and
+/// [`send_acked`](Self::send_acked) for a confirmation only.
+impl Handle {
+    /// Sends a request to one member and returns its answer. The member serves it with
+    /// [`Handle::queries`] and [`Handle::answer`], even if it is this node.
+    ///
+    /// The request is retransmitted until `timeout`, which is at most one minute. Abandoning the
+    /// wait stops that, but the member may still serve it.
+    ///
+    /// **It is served at most once,** with two exceptions. The network may deliver a copy more
+    /// than ten intervals after the timeout. Or, in a cluster without a key, the member may
+    /// restart and rejoin before this node has learned of the restart.
+    ///
+    /// Each member has its own [limit](gossip_core::MAX_QUERIES) of open requests, so one that
+    /// does not answer blocks no request to another. A further request waits for a slot until
+    /// its timeout. A request can fail without waiting. The async form then yields once, but a
+    /// retry should still sleep first.
+    ///
+    /// # Errors
+    /// [`RequestError`] says why there is no answer, and
+    /// [whether a retry is safe](crate::RequestError::is_retry_safe).
+    #[doc(alias = "call", alias = "rpc")]
+    pub async fn request(
+        &self,
+        to: NodeId,
+        topic: impl AsRef<str>,
+        payload: impl Into<Vec<u8>>,
+        timeout: Duration,
+    ) -> Result<Value, RequestError> {
+        self.owner
+            .request(to, topic.as_ref(), payload.into(), timeout)
+            .await
+    }
+
+    /// Sends a request to other members, and returns their answers as they arrive. See
+    /// [`Command::Query`].
+    ///
+    /// The answers end when every target has responded or is gone, or after `timeout`, which is
+    /// at most one minute. [`Answers::outcome`] then lists the targets that did not answer.
+    /// Dropping the answers cancels the query. It causes no events on this node.
+    ///
+    /// # Errors
+    /// [`SendError`] if the topic or payload is invalid, too many queries are
+    /// open, or the node has stopped.
+    pub fn query(
+        &self,
+        targets: Targets,
+        topic: impl AsRef<str>,
+        payload: impl Into<Vec<u8>>,
+        timeout: Duration,
+    ) -> Result<Answers, SendError> {
+        self.owner
+            .query(targets, topic.as_ref(), payload.into(), timeout)
+    }
+
+    /// Receives the queries that arrive for `topic` from now on, instead of the event queues.
+    /// Respond to each with [`Handle::answer`] before its `deadline`. Queries that expire
+    /// while they are unread are skipped.
+    ///
+    /// If there are several receivers for a topic, each query goes to one of them. When the
+    /// last is dropped, unread and later queries go to [`Events`](crate::Events) again. Once that is
+    /// dropped, the node refuses topics that have neither a receiver nor a subscription.
+    ///
+    /// # Errors
+    /// The topic is not a valid key.
+    pub fn queries(&self, topic: impl AsRef<str>) -> Result<Queries, KeyError> {
+        self.owner.queries(topic.as_ref())
+    }
+
+    /// Answers a query. See [`Command::Answer`].
+    ///
+    /// # Errors
+    /// [`SendError`] if the payload is too large, the query has timed out or
+    /// was already answered, or the node has stopped. An answer that is too large also fails the
+    /// request.
+    pub fn answer(&self, token: AnswerToken, payload: impl Into<Vec<u8>>) -> Result<(), SendError> {
+        self.owner.answer(token, payload.into())
+    }
+
+    /// Sends a message to one member, and retransmits it until the member confirms it or
+    /// `timeout`, at most one minute, elapses. It is delivered at most once.
+    ///
+    /// A confirmation means that the message is in the member's memory. Its application
+    /// receives it from [`Handle::messages`] or [`Events`](crate::Events), unless the process ends or never
+    /// reads it. It does not mean that the message was processed. A member refuses the message
+    /// while the topic's queue is full or has no consumer, and the send is retried with backoff
+    /// until the timeout.
+    ///
+    /// Abandoning the wait does not recall the message.
+    ///
+    /// # Errors
+    /// As [`Handle::send`], or [`SendError::Failed`] if there was no
+    /// confirmation. The message may then still have been delivered, as it may if the node
+    /// stops during the wait.
+    pub async fn send_acked(
+        &self,
+        to: NodeId,
+        topic: impl AsRef<str>,
+        payload: impl Into<Vec<u8>>,
+        timeout: Duration,
+    ) -> Result<(), SendError> {
+        self.owner
+            .send_acked(to, topic.as_ref(), payload.into(), timeout)
+            .await
+    }
+
+    /// Sends a message to one member, best effort: it arrives at most once, and nothing reports
+    /// its loss. See [`Command::Send`].
+    ///
+    /// # Errors
+    /// [`SendError`] if the topic or payload is invalid, the member is not up
+    /// or runs a version without messages, too many messages are pending, or the node has
+    /// stopped.
+    #[doc(alias = "send_to")]
+    pub fn send(
+        &self,
+        to: NodeId,
+        topic: impl AsRef<str>,
+        payload: impl Into<Vec<u8>>,
+    ) -> Result<(), SendError> {
+        self.owner.send(to, topic.as_ref(), payload.into())
+    }
+
+    /// Receives the direct messages of `topic` instead of [`Events`](crate::Events), starting with those that
+    /// have arrived and are still unread.
+    ///
+    /// The topic has its own queue of 1,024 messages. While that is full, the node refuses
+    /// further messages of this topic only. If there are several receivers for a topic, each
+    /// message goes to one of them. When the last is dropped, unread messages return to
+    /// [`Events`](crate::Events), or to the topic's next receiver. At most 2,048 wait there, and the excess is
+    /// discarded. Once [`Events`](crate::Events) is dropped, the node refuses topics that have no receiver.
+    ///
+    /// # Errors
+    /// The topic is not a valid key.
+    pub fn messages(&self, topic: impl AsRef<str>) -> Result<Messages, KeyError> {
+        self.owner.messages(topic.as_ref())
+    }
+
+    /// Sends a payload to every other member. See
+    /// [`Command::Broadcast`].
+    ///
+    /// # Errors
+    /// As [`Handle::set`].
+    pub fn broadcast(
+        &self,
+        topic: impl AsRef<str>,
+        payload: impl Into<Vec<u8>>,
+    ) -> Result<(), WriteError> {
+        let (name, payload) = (Key::new(topic.as_ref())?, Value::new(payload)?);
+        Ok(self.command(Command::Broadcast { name, payload })?)
+    }
+
+    /// Subscribes to the broadcasts of `topic` from now on. They also remain in [`Events`](crate::Events).
+    ///
+    /// Besides `Event::Broadcast`, the subscription receives the two signs that one may be
+    /// missing: `Event::BroadcastsMissed`, whatever the topic was, and `Event::Lagged` if its
+    /// own queue overflows.
+    ///
+    /// # Errors
+    /// The topic is not a valid key.
+    pub fn broadcasts(&self, topic: impl AsRef<str>) -> Result<Subscription, KeyError> {
+        self.owner.broadcasts(topic.as_ref())
+    }
+}
