@@ -15,6 +15,7 @@ pub(crate) mod durations;
 pub(crate) mod faults;
 pub(crate) mod items;
 pub(crate) mod paging;
+pub(crate) mod placement;
 pub(crate) mod reads;
 pub(crate) mod spawn;
 mod stream_limits;
@@ -33,6 +34,7 @@ pub use items::{
     NotReplicated, Query, QueryOutcome, RequestError, SendError,
 };
 pub use paging::read_bounded_page;
+pub use placement::Placement;
 pub use reads::NoAgreement;
 pub use spawn::{Config, SpawnError};
 pub use stream_limits::StreamLimits;
@@ -45,7 +47,7 @@ pub use write_error::WriteError;
 pub use crate::host::JsonWatch;
 pub use crate::host::metrics::{Metric, MetricKind, MetricSample};
 pub use crate::host::{
-    Answers, Blocking, Counter, MapPage, MapView, MapWatch, MemberStateWatch, MemberWatch,
-    MemberWithState, Messages, Next, NoEvent, PageWatch, Queries, RingWatch, SharedSet, StateView,
-    StateWatch, Subscription,
+    Answers, Blocking, Counter, Current, MapPage, MapView, MapWatch, MemberStateWatch, MemberWatch,
+    MemberWithState, Messages, Next, NoEvent, PageWatch, Queries, Request, RingWatch, Server,
+    SharedSet, StateView, StateWatch, Subscription,
 };

@@ -16,7 +16,9 @@
 //! [`Network`] and the [`Storage`]. Every wait, including the event loop's, registers a `Waker`.
 
 mod blocking;
+mod calls;
 mod coalescing;
+mod current;
 mod departure;
 mod driver;
 mod hand_over;
@@ -31,6 +33,7 @@ mod member_state_watch;
 mod member_views;
 mod messages;
 pub mod metrics;
+mod offers;
 mod owner;
 mod park;
 mod platform;
@@ -38,10 +41,12 @@ mod prefix_delete;
 mod prefix_watch;
 mod pump;
 mod request_counts;
+mod reply;
 mod request_table;
 mod requests;
 mod ring_watch;
 mod router;
+mod server;
 mod shared_set;
 mod sources;
 mod stalls;
@@ -73,6 +78,8 @@ use router::Router;
 use state::NodeClock;
 
 pub use blocking::{Blocking, NoEvent};
+pub use calls::Calls;
+pub use current::Current;
 pub use departure::{SharedPump, Takeover, Timing};
 pub use driver::{Driver, Next};
 pub use hand_over::Replication;
@@ -89,6 +96,7 @@ pub use pump::Pump;
 pub use ring_watch::RingWatch;
 #[cfg(feature = "json")]
 pub use serde::{Serialize, de::DeserializeOwned};
+pub use server::{Request, Server};
 pub use shared_set::SharedSet;
 pub use sources::{Answers, MemberWatch, Queries, Subscription};
 pub use state::Host;
@@ -109,10 +117,11 @@ pub fn start(
 ) -> Result<(Owner, EventStream, Driver), SpawnError> {
     // Restoring takes time, and the node's origin must be the moment at which `wall` was read.
     let (origin, wall) = (clock.now(), clock.wall().into());
-    let node = match &mut store {
+    let mut node = match &mut store {
         Some(store) => config.restore(local, random, wall, store.drain_records())?,
         None => config.node(local, random, wall)?,
     };
+    offers::remove_restored(&mut node);
     let (clock, router) = (
         NodeClock {
             source: clock,

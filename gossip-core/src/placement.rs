@@ -76,7 +76,7 @@ const PROBES_PER_KEY: usize = 21;
 const POINTS_PER_WEIGHT: u64 = 24;
 
 /// A member that may own keys.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Site {
     /// The member.

@@ -7,6 +7,8 @@ use std::time::Duration;
 use gossip_core::adapter::{
     LeaveError, NoAgreement, NotReady, NotReplicated, RequestError, SendError,
 };
+#[cfg(feature = "json")]
+use gossip_core::host::{DeserializeOwned, Serialize};
 use gossip_core::host::{block_on, complete};
 use gossip_core::{CommandError, HandOver, Key, NodeId, Value};
 #[cfg(feature = "store")]
@@ -129,5 +131,64 @@ impl Handle {
         timeout: Duration,
     ) -> Result<(), SendError> {
         complete(self.0.send_acked(to, topic, payload, timeout))
+    }
+
+    /// The blocking form of [`gossip_net::Handle::call`].
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn call(
+        &self,
+        topic: impl AsRef<str>,
+        key: impl AsRef<[u8]>,
+        payload: impl Into<Vec<u8>>,
+        timeout: Duration,
+    ) -> Result<Value, RequestError> {
+        complete(self.0.call(topic, key, payload, timeout))
+    }
+
+    /// The blocking form of [`gossip_net::Handle::call_json`].
+    ///
+    /// # Errors
+    /// As that method.
+    #[cfg(feature = "json")]
+    pub fn call_json<A: DeserializeOwned>(
+        &self,
+        topic: impl AsRef<str>,
+        key: impl AsRef<[u8]>,
+        request: &(impl Serialize + ?Sized),
+        timeout: Duration,
+    ) -> Result<A, RequestError> {
+        complete(self.0.call_json(topic, key, request, timeout))
+    }
+
+    /// The blocking form of [`gossip_net::Handle::request_json`].
+    ///
+    /// # Errors
+    /// As that method.
+    #[cfg(feature = "json")]
+    pub fn request_json<A: DeserializeOwned>(
+        &self,
+        to: NodeId,
+        topic: impl AsRef<str>,
+        request: &(impl Serialize + ?Sized),
+        timeout: Duration,
+    ) -> Result<A, RequestError> {
+        complete(self.0.request_json(to, topic, request, timeout))
+    }
+
+    /// The blocking form of [`gossip_net::Handle::send_acked_json`].
+    ///
+    /// # Errors
+    /// As that method.
+    #[cfg(feature = "json")]
+    pub fn send_acked_json(
+        &self,
+        to: NodeId,
+        topic: impl AsRef<str>,
+        message: &(impl Serialize + ?Sized),
+        timeout: Duration,
+    ) -> Result<(), SendError> {
+        complete(self.0.send_acked_json(to, topic, message, timeout))
     }
 }

@@ -94,6 +94,8 @@ mod reverts;
 mod rewrites;
 mod scenarios;
 mod security;
+#[cfg(feature = "service")]
+mod services;
 mod settings;
 mod shared_map;
 mod slow_links;

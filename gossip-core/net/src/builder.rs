@@ -248,6 +248,7 @@ impl Builder {
         let handle = Handle {
             owner,
             tls,
+            calls: Arc::default(),
             _takeover: takeover.clone(),
         };
         let events = Events {

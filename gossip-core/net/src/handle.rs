@@ -1,10 +1,13 @@
 //! The async handle that does not depend on a runtime.
 
 mod inspection;
+#[cfg(feature = "json")]
+mod json;
 mod lifecycle;
 mod map;
 mod membership;
 mod messaging;
+mod services;
 
 use std::future::pending;
 use std::pin::Pin;
@@ -14,7 +17,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use futures_core::Stream;
 use gossip_core::adapter::Blocking;
-use gossip_core::host::{EventStream, Host, Owner, Takeover, yield_on_error};
+use gossip_core::host::{Calls, EventStream, Host, Owner, Takeover, yield_on_error};
 use gossip_core::{CommandError, Event};
 
 use crate::tls::Tls;
@@ -54,6 +57,7 @@ use crate::tls::Tls;
 /// | [Members and attributes](#members-and-attributes) | [`members`](Self::members), [`set`](Self::set) |
 /// | [Sharding and distance](#sharding-and-distance) | [`watch_ring`](Self::watch_ring) |
 /// | [The shared map](#the-shared-map) | [`map`](Self::map) |
+/// | [Services](#services) | [`serve`](Self::serve), [`call`](Self::call) |
 /// | [Requests and messages](#requests-and-messages) | [`request`](Self::request), [`queries`](Self::queries) |
 /// | [Monitoring](#monitoring) | [`prometheus`](Self::prometheus) |
 /// | [Events, commands and views](#events-commands-and-views) | [`subscribe`](Self::subscribe) |
@@ -61,6 +65,7 @@ use crate::tls::Tls;
 pub struct Handle {
     pub(crate) owner: Owner,
     pub(crate) tls: Option<Tls>,
+    pub(crate) calls: Arc<Calls>,
     /// Declared after `owner`, whose drop begins the leave that this completes.
     pub(crate) _takeover: Option<Arc<Takeover>>,
 }

@@ -213,21 +213,29 @@ pub enum SendError {
     /// An acknowledged message was not confirmed. It may still have been delivered.
     #[error(transparent)]
     Failed(#[from] SendFailure),
+    /// The document has no JSON form, or is too long. Holds the reason and the remedy.
+    #[error("invalid payload: {0}")]
+    Encode(String),
 }
 
 /// The reason why a request has no answer.
 ///
 /// | The request | Variants | [`is_retry_safe`](Self::is_retry_safe) |
 /// |---|---|---|
-/// | Was not served | `Send`, `NotUp`, `Refused`, `Busy` | Yes |
+/// | Was not served | `Send`, `NoServer`, `NotUp`, `Refused`, `Busy` | Yes |
 /// | May have been served | `TimedOut`, `MemberLost`, `AnswerLost`, `Interrupted` | No |
-/// | Was served | `AnswerTooLarge` | No |
+/// | Was served | `Failed`, `AnswerTooLarge`, `InvalidAnswer` | No |
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
     /// The request is invalid, or this node has left or stopped.
     #[error("the request was not sent: {0}")]
     Send(SendError),
+    /// No member that is up serves the topic of a call.
+    #[error(
+        "the request was not sent, because no member serves its topic: start a server, or check the topic"
+    )]
+    NoServer,
     /// The member is unknown, down or leaving.
     #[error("the request was not served, because the member is not up: send it to another member")]
     NotUp,
@@ -265,6 +273,12 @@ pub enum RequestError {
     /// The member's answer exceeds [`MAX_VALUE`](crate::MAX_VALUE), or does not fit a datagram.
     #[error("the request was served, but its answer is too large: make the handler send less")]
     AnswerTooLarge,
+    /// The [handler](super::Request::fail) has answered with this error, or has dropped the request.
+    #[error("the server failed the request: {0}")]
+    Failed(String),
+    /// The answer does not decode as the requested type. Holds the reason and the remedy.
+    #[error("the request was served, but its answer is invalid: {0}")]
+    InvalidAnswer(String),
 }
 
 impl RequestError {
@@ -273,11 +287,13 @@ impl RequestError {
     #[must_use]
     pub const fn is_retry_safe(&self) -> bool {
         match self {
-            Self::Send(_) | Self::NotUp | Self::Refused | Self::Busy => true,
+            Self::Send(_) | Self::NoServer | Self::NotUp | Self::Refused | Self::Busy => true,
             Self::TimedOut
             | Self::MemberLost
             | Self::AnswerLost
             | Self::Interrupted(_)
+            | Self::Failed(_)
+            | Self::InvalidAnswer(_)
             | Self::AnswerTooLarge => false,
         }
     }

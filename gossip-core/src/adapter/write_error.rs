@@ -19,4 +19,11 @@ pub enum WriteError {
     /// The name of a shared set is empty or contains `#`.
     #[error("the set name is empty or contains '#', which precedes elements: use another name")]
     SetName,
+    /// The name of a served topic does not fit its attribute.
+    #[error("the topic is too long: use at most {max} bytes")]
+    #[non_exhaustive]
+    TopicTooLong {
+        /// The limit in bytes.
+        max: usize,
+    },
 }

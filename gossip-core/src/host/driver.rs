@@ -201,6 +201,7 @@ impl Driver {
             state.faults.store = store.failure();
             Some(now + delay?)
         });
+        state.release_offers();
         state.wake_consumers();
         state.wake_replication_waits();
         state.waiters.wake(Interest::Change);

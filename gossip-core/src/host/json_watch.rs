@@ -10,6 +10,7 @@ use super::state::Host;
 use super::waiters::Interest;
 use super::waits::Waiter;
 use crate::base::key_value::{Key, KeyError, Value};
+use crate::base::logging::log_limited;
 use crate::json::JsonError;
 
 /// The source of a `JsonWatch`.
@@ -31,6 +32,11 @@ impl<T> JsonSource<T> {
             yielded: None,
             document: PhantomData,
         }
+    }
+
+    /// Makes the watch yield its document again.
+    pub(super) fn restart(&mut self) {
+        self.yielded = None;
     }
 }
 
@@ -57,7 +63,20 @@ impl<T: DeserializeOwned> JsonSource<T> {
         });
         changed.map(|changed| {
             let value = self.yielded.insert(changed?);
-            Some(value.as_ref().map(Value::parse_json).transpose())
+            let document = value.as_ref().map(Value::parse_json).transpose();
+            if document.is_err() {
+                let mut state = self.waiter.lock();
+                let now = state.now();
+                log_limited!(
+                    warn,
+                    state.node.logger(),
+                    now,
+                    "watch",
+                    "a watched document does not decode",
+                    key = key.as_str()
+                );
+            }
+            Some(document)
         })
     }
 }

@@ -19,6 +19,15 @@ use crate::base::key_value::{Key, KeyError, Policy, Value};
 #[cfg(feature = "json")]
 use crate::json::JsonError;
 
+const fn put_with_ttl(key: Key, value: Value, ttl: Duration) -> Command {
+    Command::Put {
+        key,
+        value,
+        policy: Policy::LastWriteWins,
+        lifetime: Some(ttl),
+    }
+}
+
 /// The shared map with strings as keys, returned by `Handle::map`.
 ///
 /// No method waits for the network, and reads from several threads run in parallel. Writes fail
@@ -94,12 +103,8 @@ impl<'a> MapView<'a> {
         value: impl Into<Vec<u8>>,
         ttl: Duration,
     ) -> Result<(), WriteError> {
-        Ok(self.host.command(Command::Put {
-            key: Key::new(key.as_ref())?,
-            value: Value::new(value)?,
-            policy: Policy::LastWriteWins,
-            lifetime: Some(ttl),
-        })?)
+        let put = put_with_ttl(Key::new(key.as_ref())?, Value::new(value)?, ttl);
+        Ok(self.host.command(put)?)
     }
 
     /// The time until the value of a key expires. `None` if the key has no value or the value has
@@ -207,8 +212,7 @@ impl<'a> MapView<'a> {
 /// JSON documents. [`JsonError`] adds the failures of encoding and decoding to those of a write.
 #[cfg(feature = "json")]
 impl MapView<'_> {
-    /// Writes a document as JSON, with last-write-wins and no TTL. For other writes, use
-    /// [`Value::from_json`].
+    /// Writes a document as JSON, with last-write-wins and no TTL.
     ///
     /// # Errors
     /// As [`Value::from_json`] and [`MapView::put`].
@@ -219,6 +223,20 @@ impl MapView<'_> {
         document: &T,
     ) -> Result<(), JsonError> {
         let put = Command::put(Key::new(key.as_ref())?, Value::from_json(document)?);
+        Ok(self.host.command(put)?)
+    }
+
+    /// Writes a document that expires after `ttl`, like [`MapView::put_with_ttl`].
+    ///
+    /// # Errors
+    /// As [`MapView::put_json`].
+    pub fn put_json_with_ttl<T: Serialize + ?Sized>(
+        &self,
+        key: impl AsRef<str>,
+        document: &T,
+        ttl: Duration,
+    ) -> Result<(), JsonError> {
+        let put = put_with_ttl(Key::new(key.as_ref())?, Value::from_json(document)?, ttl);
         Ok(self.host.command(put)?)
     }
 

@@ -1,5 +1,6 @@
 //! The watches of a [`MapView`](super::MapView).
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::pin::Pin;
 use core::task::{Context, Poll};
@@ -9,10 +10,11 @@ use futures_core::Stream;
 use serde::de::DeserializeOwned;
 
 use super::blocking::iterable;
+use super::current::Current;
 #[cfg(feature = "json")]
 use super::json_watch::JsonSource;
 use super::prefix_watch::PrefixSource;
-use crate::adapter::items::MapUpdate;
+use crate::adapter::items::{MapCopy, MapUpdate};
 use crate::base::key_value::{Key, Value};
 #[cfg(feature = "json")]
 use crate::json::JsonError;
@@ -24,6 +26,23 @@ use crate::json::JsonError;
 /// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
 #[derive(Debug)]
 pub struct MapWatch(pub(super) PrefixSource);
+
+impl MapWatch {
+    /// The current entries, for any task or thread to read. They are a state that the map had at one
+    /// instant, and are empty until the node has its cluster's map.
+    #[must_use]
+    pub fn into_current(mut self) -> Current<MapCopy> {
+        self.0.restart();
+        Current::new(self, MapCopy::default(), |copy, update| match update {
+            MapUpdate::Snapshot(_) => {
+                let mut snapshot = MapCopy::default();
+                update.apply_to(&mut snapshot);
+                *copy = Arc::new(snapshot);
+            }
+            MapUpdate::Changes(_) => update.apply_to(Arc::<MapCopy>::make_mut(copy)),
+        })
+    }
+}
 
 impl Stream for MapWatch {
     type Item = MapUpdate;
@@ -84,6 +103,24 @@ iterable!(PageWatch);
 #[cfg(feature = "json")]
 #[derive(Debug)]
 pub struct JsonWatch<T>(pub(super) JsonSource<T>);
+
+#[cfg(feature = "json")]
+impl<T: DeserializeOwned + Send + Sync + 'static> JsonWatch<T> {
+    /// The current document, for any task or thread to read. It is `None` while the key has no value,
+    /// and until the node has its cluster's map.
+    ///
+    /// A value that does not decode leaves the last document that was read in place, and is logged.
+    /// [`MapView::get_json`](super::MapView::get_json) returns that error.
+    #[must_use]
+    pub fn into_current(mut self) -> Current<Option<T>> {
+        self.0.restart();
+        Current::new(self, None, |current, read| {
+            if let Ok(document) = read {
+                *current = Arc::new(document);
+            }
+        })
+    }
+}
 
 #[cfg(feature = "json")]
 impl<T: DeserializeOwned> Stream for JsonWatch<T> {

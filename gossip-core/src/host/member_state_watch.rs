@@ -10,6 +10,8 @@ use core::{iter, mem};
 use futures_core::Stream;
 
 use super::blocking::iterable;
+use super::current::Current;
+use super::member_views::Selection;
 use super::sources::poll_item;
 use super::state::Host;
 use super::waiters::Interest;
@@ -63,13 +65,26 @@ impl MemberStateWatch {
         let state = &mut *host.lock();
         let watcher = state.node.begin_state_watch(prefix);
         state.state_watchers.insert(waiter.id(), watcher);
-        (state.member_views).add(&state.node, waiter.id(), filter, &mut state.waiters);
+        (state.member_views).add(
+            &state.node,
+            waiter.id(),
+            Selection::Members(filter),
+            &mut state.waiters,
+        );
         Self {
             waiter,
             members: BTreeMap::new(),
             states: BTreeMap::new(),
             revision: 0,
         }
+    }
+
+    /// The current list, for any task or thread to read. It is empty until the node has its
+    /// cluster's map.
+    #[must_use]
+    pub fn into_current(self) -> Current<Vec<MemberWithState>> {
+        let members = self.item();
+        Current::of_latest(self, members)
     }
 
     fn set_members(&mut self, members: Vec<MemberSnapshot>) {

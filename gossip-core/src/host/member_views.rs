@@ -12,8 +12,10 @@ use std::hash::RandomState;
 
 use super::waiters::{WaiterId, Waiters};
 use crate::adapter::items::MemberFilter;
+use crate::adapter::placement::Placement;
 use crate::base::identity::{Generation, NodeId};
 use crate::node::{Member, MemberSnapshot, MembersRevision, Node, Status};
+use crate::placement::Site;
 
 #[derive(Debug, Default)]
 pub(super) struct MemberViews {
@@ -27,10 +29,17 @@ pub(super) struct MemberViews {
 /// A member's generation, log version and status. Nothing visible changes unless these do.
 type MemberVersion = (Generation, u64, Status);
 
+/// What a view shows.
+#[derive(Debug)]
+pub(super) enum Selection {
+    Members(MemberFilter),
+    Sites(Placement),
+}
+
 #[derive(Debug)]
 struct View {
-    filter: MemberFilter,
-    /// The hash of each member that matches the filter.
+    selection: Selection,
+    /// The hash of each selected member.
     hashes: BTreeMap<NodeId, u64>,
     sum: u64,
     /// The sum when the view was last yielded.
@@ -42,20 +51,27 @@ impl MemberViews {
         &mut self,
         node: &Node,
         id: WaiterId,
-        filter: MemberFilter,
+        selection: Selection,
         waiters: &mut Waiters,
     ) {
         let mut view = View {
-            filter,
+            selection,
             hashes: BTreeMap::new(),
             sum: 0,
             yielded: None,
         };
         for member in node.members() {
-            view.update(&member, hash(&self.hasher, &member));
+            view.update(&member, &self.hasher, &mut None);
         }
         self.views.insert(id, view);
         self.refresh(node, waiters);
+    }
+
+    /// Makes a watch yield its view again.
+    pub(super) fn repeat(&mut self, id: WaiterId) {
+        if let Some(view) = self.views.get_mut(&id) {
+            view.yielded = None;
+        }
     }
 
     pub(super) fn remove(&mut self, id: WaiterId) {
@@ -86,8 +102,10 @@ impl MemberViews {
         for member in node.members() {
             let version = (member.generation(), member.frontier(), member.status());
             if self.members.insert(member.id(), version) != Some(version) {
-                let hash = hash(&self.hasher, &member);
-                (self.views.values_mut()).for_each(|view| view.update(&member, hash));
+                let mut whole = None;
+                for view in self.views.values_mut() {
+                    view.update(&member, &self.hasher, &mut whole);
+                }
             }
         }
         for (id, view) in &self.views {
@@ -97,19 +115,47 @@ impl MemberViews {
         }
     }
 
-    /// A watch's view, if it differs from the one that the watch last took.
+    /// The members of a watch's view, if that differs from the one that the watch last took.
     pub(super) fn take(&mut self, node: &Node, id: WaiterId) -> Option<Vec<MemberSnapshot>> {
+        let view = self.take_view(id)?;
+        Some(view.members(node).map(|member| member.snapshot()).collect())
+    }
+
+    /// Like [`Self::take`], for the sites of a ring.
+    pub(super) fn take_sites(&mut self, node: &Node, id: WaiterId) -> Option<Vec<Site>> {
+        let view = self.take_view(id)?;
+        let Selection::Sites(placement) = &view.selection else {
+            return None;
+        };
+        Some(
+            view.members(node)
+                .filter_map(|it| placement.site_of(&it))
+                .collect(),
+        )
+    }
+
+    fn take_view(&mut self, id: WaiterId) -> Option<&View> {
         let view = self.views.get_mut(&id)?;
-        (view.yielded.replace(view.sum) != Some(view.sum)).then(|| {
-            let members = view.hashes.keys().filter_map(|id| node.member(*id));
-            members.map(|member| member.snapshot()).collect()
-        })
+        let has_changed = view.yielded.replace(view.sum) != Some(view.sum);
+        has_changed.then_some(&*view)
     }
 }
 
 impl View {
-    fn update(&mut self, member: &Member<'_>, hash: u64) {
-        self.set(member.id(), self.filter.matches(member).then_some(hash));
+    fn members<'a>(&'a self, node: &'a Node) -> impl Iterator<Item = Member<'a>> {
+        self.hashes.keys().filter_map(|id| node.member(*id))
+    }
+
+    /// `whole` keeps the member's [`hash`] for the next view.
+    fn update(&mut self, member: &Member<'_>, hasher: &RandomState, whole: &mut Option<u64>) {
+        let hash = match &self.selection {
+            Selection::Members(filter) if filter.matches(member) => {
+                Some(*whole.get_or_insert_with(|| hash(hasher, member)))
+            }
+            Selection::Members(_) => None,
+            Selection::Sites(placement) => placement.site_of(member).map(|it| hasher.hash_one(it)),
+        };
+        self.set(member.id(), hash);
     }
 
     fn set(&mut self, id: NodeId, hash: Option<u64>) {

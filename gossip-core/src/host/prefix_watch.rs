@@ -161,7 +161,7 @@ impl PrefixSource {
         !core::mem::replace(&mut self.is_idle, true) || has_changed
     }
 
-    fn restart(&mut self) {
+    pub(super) fn restart(&mut self) {
         self.is_idle = false;
         self.cursor = Some(String::new());
         self.snapshot = Some(BTreeMap::new());

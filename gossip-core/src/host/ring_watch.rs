@@ -7,11 +7,14 @@ use core::task::{Context, Poll, ready};
 use futures_core::Stream;
 
 use super::blocking::iterable;
-use super::sources::MemberWatch;
+use super::current::Current;
+use super::member_views::Selection;
+use super::sources::poll_item;
 use super::state::Host;
-use crate::adapter::items::MemberFilter;
-use crate::node::{Member, Status};
-use crate::placement::{Ring, Site};
+use super::waiters::Interest;
+use super::waits::Waiter;
+use crate::adapter::placement::Placement;
+use crate::placement::Ring;
 
 /// The placement ring, at once and then whenever it changes. See `Handle::watch_ring`.
 ///
@@ -19,47 +22,76 @@ use crate::placement::{Ring, Site};
 /// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
 #[derive(Debug)]
 pub struct RingWatch {
-    members: MemberWatch,
-    /// The digest of the ring that was last yielded.
-    yielded: Option<u64>,
+    waiter: Waiter,
+    latest: Option<Ring>,
+    previous: Ring,
+}
+
+impl RingWatch {
+    /// The ring that the watch has yielded before the latest one, or an empty ring. Compare the two
+    /// to hand keys over: see [`Ring::moved`].
+    #[must_use]
+    pub const fn previous(&self) -> &Ring {
+        &self.previous
+    }
+
+    /// The current ring, for any task or thread to read.
+    #[must_use]
+    pub fn into_current(self) -> Current<Ring> {
+        let ring = self.latest.clone().unwrap_or_else(|| Ring::new([]));
+        Current::of_latest(self, ring)
+    }
 }
 
 impl Stream for RingWatch {
     type Item = Ring;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Ring>> {
-        while let Some(members) = ready!(Pin::new(&mut self.members).poll_next(cx)) {
-            let ring = Ring::from_members(&members);
-            if self.yielded.replace(ring.digest()) != Some(ring.digest()) {
-                return Poll::Ready(Some(ring));
-            }
+        let sites = ready!(poll_item(&self.waiter, cx.waker(), |state| {
+            state.member_views.refresh(&state.node, &mut state.waiters);
+            state.member_views.take_sites(&state.node, self.waiter.id())
+        }));
+        // Rings are built after unlocking, because that takes longer than listing their sites.
+        let ring = sites.map(Ring::new);
+        if let Some(previous) = ring.clone().and_then(|ring| self.latest.replace(ring)) {
+            self.previous = previous;
         }
-        Poll::Ready(None)
+        Poll::Ready(ring)
     }
 }
 
 iterable!(RingWatch);
 
+impl Drop for RingWatch {
+    fn drop(&mut self) {
+        self.waiter.lock().member_views.remove(self.waiter.id());
+    }
+}
+
 impl Host {
-    /// The ring of the members that are up and match a filter.
+    /// The ring of a placement.
     #[must_use]
-    pub fn ring(&self, filter: &MemberFilter) -> Ring {
-        let is_site = |member: &Member<'_>| {
-            matches!(member.status(), Status::Up | Status::Suspect) && filter.matches(member)
-        };
-        // The ring is built after unlocking, because that takes longer than listing its sites.
+    pub fn ring(&self, placement: &Placement) -> Ring {
         Ring::new(self.read(|node| {
-            let sites = node.members().filter(is_site).map(|it| Site::of(&it));
+            let sites = node.members().filter_map(|it| placement.site_of(&it));
             sites.collect::<Vec<_>>()
         }))
     }
 
     /// Adds a watch of [`Host::ring`].
     #[must_use]
-    pub fn watch_ring(&self, filter: MemberFilter) -> RingWatch {
+    pub fn watch_ring(&self, placement: Placement) -> RingWatch {
+        let waiter = Waiter::new(self, Interest::Item);
+        let previous = Ring::new([]);
+        let state = &mut *self.lock();
+        let sites = Selection::Sites(placement);
+        state
+            .member_views
+            .add(&state.node, waiter.id(), sites, &mut state.waiters);
         RingWatch {
-            members: self.watch_members(filter),
-            yielded: None,
+            waiter,
+            latest: None,
+            previous,
         }
     }
 }

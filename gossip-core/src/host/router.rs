@@ -28,6 +28,9 @@ const MAX_SUBSCRIPTION_BYTES: usize = 16 << 20;
 /// number that a node keeps open, so those that are discarded have already timed out.
 const MAX_UNREAD_QUERIES: usize = 4096;
 
+/// The number of withdrawn topics that are remembered. Callers stop using one within seconds.
+const MAX_WITHDRAWN_TOPICS: usize = 1024;
+
 #[derive(Debug, Default)]
 pub(super) struct Router {
     subscriptions: BTreeMap<WaiterId, Events>,
@@ -36,6 +39,11 @@ pub(super) struct Router {
     /// Holds at most one answer per target.
     open_queries: BTreeMap<QueryId, OpenQuery>,
     topics: BTreeMap<Key, Topic>,
+    /// The topics whose `Server` was dropped, oldest first. Without a consumer of their own, their
+    /// queries are refused instead of becoming events.
+    withdrawn: VecDeque<Key>,
+    /// The queries of those topics that have yet to be refused.
+    refusals: Vec<AnswerToken>,
     /// The topic of each receiver of direct messages.
     receivers: BTreeMap<WaiterId, Key>,
     sends: BTreeMap<MessageId, PendingSend>,
@@ -159,8 +167,20 @@ impl Router {
         node.divert_events();
     }
 
+    pub(super) fn withdraw(&mut self, topic: Key) {
+        self.withdrawn.retain(|it| *it != topic);
+        if self.withdrawn.len() >= MAX_WITHDRAWN_TOPICS {
+            self.withdrawn.pop_front();
+        }
+        self.withdrawn.push_back(topic);
+    }
+
+    pub(super) fn next_refusal(&mut self) -> Option<AnswerToken> {
+        self.refusals.pop()
+    }
+
     /// Removes a server. The last one of a topic returns its unread queries to the node's queue.
-    /// If nothing reads that, it returns their tokens instead.
+    /// If nothing reads that, or the topic is withdrawn, it returns their tokens instead.
     pub(super) fn stop_serving(
         &mut self,
         node: &mut Node,
@@ -172,10 +192,11 @@ impl Router {
             topic.servers.remove(&id);
             topic.servers.is_empty()
         });
+        let is_refused = self.is_queue_closed || self.withdrawn.contains(topic);
         if is_last && let Some(topic) = self.topics.remove(topic) {
             self.is_served_stale = true;
             for query in topic.queries {
-                if self.is_queue_closed {
+                if is_refused {
                     abandoned.push(query.token);
                     continue;
                 }
@@ -265,7 +286,12 @@ impl Router {
             }
             node.queue_event(event);
         }
-        if self.subscriptions.is_empty() && self.open_queries.is_empty() && self.topics.is_empty() {
+        // Once its queue is closed, the node refuses withdrawn topics by itself.
+        let must_refuse = !self.withdrawn.is_empty() && !self.is_queue_closed;
+        let has_consumer = !self.subscriptions.is_empty()
+            || !self.open_queries.is_empty()
+            || !self.topics.is_empty();
+        if !has_consumer && !must_refuse {
             node.stop_diverting();
         }
     }
@@ -276,6 +302,12 @@ impl Router {
             && let Some(topic) = self.topics.get_mut(name)
         {
             topic.push(event, waiters);
+            return None;
+        }
+        if let Event::Query { name, token, .. } = &event
+            && self.withdrawn.contains(name)
+        {
+            self.refusals.push(*token);
             return None;
         }
         if let Event::Answer { query, .. }

@@ -8,6 +8,8 @@ use core::time::Duration;
 use futures_core::Stream;
 
 use super::blocking::iterable;
+use super::current::Current;
+use super::member_views::Selection;
 use super::state::{Host, State};
 use super::waiters::Interest;
 use super::waits::Waiter;
@@ -66,6 +68,15 @@ impl Drop for Subscription {
 /// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
 #[derive(Debug)]
 pub struct MemberWatch(Waiter);
+
+impl MemberWatch {
+    /// The current list, for any task or thread to read.
+    #[must_use]
+    pub fn into_current(self) -> Current<Vec<MemberSnapshot>> {
+        self.0.lock().member_views.repeat(self.0.id());
+        Current::of_latest(self, Vec::new())
+    }
+}
 
 impl Stream for MemberWatch {
     type Item = Vec<MemberSnapshot>;
@@ -200,7 +211,12 @@ impl Host {
     pub fn watch_members(&self, filter: MemberFilter) -> MemberWatch {
         let waiter = Waiter::new(self, Interest::Item);
         let state = &mut *self.lock();
-        (state.member_views).add(&state.node, waiter.id(), filter, &mut state.waiters);
+        (state.member_views).add(
+            &state.node,
+            waiter.id(),
+            Selection::Members(filter),
+            &mut state.waiters,
+        );
         MemberWatch(waiter)
     }
 

@@ -14,6 +14,7 @@ use super::coalescing::Coalescer;
 use super::leases::{Lease, Leased, Readers};
 use super::lock::{Caller, PriorityLock};
 use super::member_views::MemberViews;
+use super::offers::Offers;
 use super::platform::{Network, Storage};
 use super::request_counts::RequestCounts;
 use super::request_table::Requests;
@@ -86,6 +87,7 @@ pub(super) struct State {
     /// Each replication wait, with the number of members that it needs.
     pub(super) replication_waits: BTreeMap<WaiterId, (ReplicationWait, usize)>,
     pub(super) requests: Requests,
+    pub(super) offers: Offers,
     /// Whether the event loop has been given work since its current turn began.
     pub(super) needs_turn: bool,
     pub(super) coalescer: Coalescer,
@@ -135,6 +137,7 @@ impl Host {
             state_watchers: BTreeMap::new(),
             replication_waits: BTreeMap::new(),
             requests: Requests::default(),
+            offers: Offers::default(),
             needs_turn: false,
             coalescer: Coalescer::default(),
             clock: clock.clone(),
@@ -239,11 +242,20 @@ impl State {
                 | Command::UpdateState { .. }
         );
         self.has_late_seeds |= matches!(command, Command::SetSeeds { .. });
+        let is_visible = is_write
+            || matches!(
+                command,
+                Command::Set { .. }
+                    | Command::Unset { .. }
+                    | Command::Resolve { .. }
+                    | Command::Leave
+            );
         self.node.handle_command(now, command)?;
-        if is_write && self.coalescer.on_write(now, self.node.poll_timeout()) {
-            // The push can wait for the next turn, but a local consumer should not.
+        // The push can wait for the next turn, but a local consumer should not.
+        if is_visible {
             self.wake_consumers();
-        } else {
+        }
+        if !is_write || !self.coalescer.on_write(now, self.node.poll_timeout()) {
             self.request_turn();
         }
         Ok(())
@@ -383,6 +395,10 @@ impl Drop for Guard<'_> {
             state.stop();
         } else {
             state.router.route(&mut state.node, &mut state.waiters);
+            while let Some(token) = state.router.next_refusal() {
+                state.abandon_request(token);
+                state.request_turn();
+            }
             state.route_request_results();
         }
         self.released = state.waiters.take_released();

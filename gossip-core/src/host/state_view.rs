@@ -6,6 +6,8 @@ use core::task::{Context, Poll};
 use core::time::Duration;
 
 use futures_core::Stream;
+#[cfg(feature = "json")]
+use serde::{Serialize, de::DeserializeOwned};
 
 use super::blocking::iterable;
 use super::member_state_watch::MemberStateWatch;
@@ -19,6 +21,8 @@ use crate::api::batch::AtomicBatch;
 use crate::api::command::Command;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
+#[cfg(feature = "json")]
+use crate::json::JsonError;
 use crate::node::{StateSnapshot, StateUpdate};
 
 /// The [state of the members](crate::member_state), returned by `Handle::member_state`.
@@ -92,13 +96,30 @@ impl<'a> StateView<'a> {
         (self.host).read_map(|node| Some(node.member(owner)?.state_snapshot(prefix)))
     }
 
-    /// As [`StateView::entries_of`], for each member that has such a key, in id order. The node
-    /// keeps running between two members.
+    /// As [`StateView::entries_where`], for all members. That includes those that have crashed.
     #[must_use]
     #[doc(alias = "iter_prefix")]
     pub fn entries(&self, prefix: impl AsRef<str>) -> Vec<StateSnapshot> {
-        let ids: Vec<NodeId> =
-            (self.host).read_map(|node| node.members().map(|it| it.id()).collect());
+        self.entries_where(MemberFilter::all(), prefix)
+    }
+
+    /// As [`StateView::entries_of`], for each member that matches `filter` and has such a key, in id
+    /// order. With [`MemberFilter::up`], it leaves out the state of a member that has crashed. The
+    /// node keeps running between two members.
+    #[must_use]
+    #[expect(
+        clippy::needless_pass_by_value,
+        reason = "every method takes its filter so"
+    )]
+    pub fn entries_where(
+        &self,
+        filter: MemberFilter,
+        prefix: impl AsRef<str>,
+    ) -> Vec<StateSnapshot> {
+        let ids: Vec<NodeId> = self.host.read(|node| {
+            let members = node.members().filter(|it| filter.matches(it));
+            members.map(|it| it.id()).collect()
+        });
         let all = ids
             .into_iter()
             .filter_map(|id| self.entries_of(id, &prefix));
@@ -138,6 +159,52 @@ impl<'a> StateView<'a> {
     #[doc(alias = "live_nodes_watcher")]
     pub fn watch_members(&self, filter: MemberFilter, prefix: impl AsRef<str>) -> MemberStateWatch {
         MemberStateWatch::new(self.host, filter, prefix.as_ref())
+    }
+}
+
+/// JSON documents. [`Value::parse_json`] decodes those of a listing or a watch.
+#[cfg(feature = "json")]
+impl StateView<'_> {
+    /// Writes a document as JSON, like [`StateView::put`].
+    ///
+    /// # Errors
+    /// As [`Value::from_json`] and [`StateView::put`].
+    pub fn put_json<T: Serialize + ?Sized>(
+        &self,
+        key: impl AsRef<str>,
+        document: &T,
+    ) -> Result<(), JsonError> {
+        let (key, value) = (Key::new(key.as_ref())?, Value::from_json(document)?);
+        let batch = AtomicBatch::new().put(key, value);
+        Ok(self.host.command(Command::update_state(batch))?)
+    }
+
+    /// Writes a document that expires after `ttl`, like [`StateView::put_with_ttl`].
+    ///
+    /// # Errors
+    /// As [`StateView::put_json`].
+    pub fn put_json_with_ttl<T: Serialize + ?Sized>(
+        &self,
+        key: impl AsRef<str>,
+        document: &T,
+        ttl: Duration,
+    ) -> Result<(), JsonError> {
+        let (key, value) = (Key::new(key.as_ref())?, Value::from_json(document)?);
+        let batch = AtomicBatch::new().put_with_ttl(key, value, ttl);
+        Ok(self.host.command(Command::update_state(batch))?)
+    }
+
+    /// Reads a key of one member's state as JSON. `None` if it has no value.
+    ///
+    /// # Errors
+    /// [`JsonError`] if the key is invalid, or its value does not decode as `T`.
+    pub fn get_json<T: DeserializeOwned>(
+        &self,
+        owner: NodeId,
+        key: impl AsRef<str>,
+    ) -> Result<Option<T>, JsonError> {
+        let value = self.get(owner, Key::new(key.as_ref())?);
+        value.map(|value| value.parse_json()).transpose()
     }
 }
 

@@ -86,7 +86,7 @@ async fn first_calls() -> Outcome {
     let member = node.member(peer.id()).ok_or("unknown peer")?;
     // No watch reports a new coordinate.
     let mut poll = tokio::time::interval(Duration::from_millis(20));
-    while node.rtt(member.id()).is_none() {
+    while node.estimate_rtt(node.id(), member.id()).is_none() {
         poll.tick().await; // 19
     }
 

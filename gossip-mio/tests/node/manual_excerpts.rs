@@ -4,7 +4,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use futures_lite::StreamExt;
-use gossip_net::{AtomicBatch, Config, Handle, Key, MapCopy, MemberFilter, Value};
+use gossip_net::{AtomicBatch, Config, Handle, Key, MapCopy, MemberFilter, Placement, Value};
 
 type Outcome = Result<(), Box<dyn Error + Send + Sync>>;
 
@@ -68,35 +68,58 @@ async fn a_prefix_watch_maintains_a_copy() -> Outcome {
 }
 
 #[tokio::test]
-async fn a_request_goes_to_the_owner_of_a_key() -> Outcome {
+async fn a_call_goes_to_the_owner_of_a_key() -> Outcome {
     let handle = start("server").await?;
-    handle.set("role", "cart")?;
-    let server = handle.clone();
-    let load_cart = |user: &Value| format!("cart of {user}");
+    let load_cart = |user: &Value| {
+        user.as_str()
+            .map(|it| format!("cart of {it}"))
+            .ok_or("no text")
+    };
 
-    // On each server, before it sets its role:
-    let mut requests = handle.queries("cart")?;
+    // On each server, once it is warm:
+    let mut server = handle.serve("cart")?;
     let serving = tokio::spawn(async move {
-        while let Some(request) = requests.next().await {
-            // Skip a request whose answer would arrive too late.
-            if request.deadline < handle.now() + Duration::from_millis(50) {
-                continue;
+        while let Some(request) = server.next().await {
+            match load_cart(&request.payload) {
+                Ok(cart) => request.reply(cart),
+                Err(error) => request.fail(error),
             }
-            // This fails if the request has timed out in the meantime.
-            let _ = handle.answer(request.token, load_cart(&request.payload));
         }
     });
 
-    let handle = &server;
-    // On any node, including a server:
-    let ring = handle.ring(MemberFilter::up().attribute("role", "cart"));
-    let owner = ring.owner_of("ada").ok_or("no server is up")?;
+    // On any node, including a server. The key selects the owner, which gets the payload.
+    let (key, payload) = ("ada", "ada");
     let timeout = Duration::from_secs(10);
-    let cart = handle.request(owner, "cart", "ada", timeout).await?;
+    let cart = handle.call("cart", key, payload, timeout).await?;
 
     assert_eq!(cart, "cart of ada");
-    server.shutdown();
+    handle.shutdown();
     serving.await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_placement_reads_attributes() -> Outcome {
+    let handle = start("database").await?;
+    handle.set("role", "db")?;
+
+    let databases = MemberFilter::up().attribute("role", "db");
+    let placement = Placement::from(databases).zone_from("zone");
+    let ring = handle.ring(placement.weight_from("disks"));
+
+    assert_eq!(ring.owners(b"ada", 3), [handle.id()]);
+    Ok(())
+}
+
+#[cfg(feature = "json")]
+#[tokio::test]
+async fn a_watch_has_a_current_value() -> Outcome {
+    let handle = start("reader").await?;
+
+    let watch = handle.map().watch_json::<u32>("config/limit");
+    let limit = watch.into_current();
+    handle.map().put_json("config/limit", &100)?;
+    assert_eq!(*limit.get(), Some(100));
     Ok(())
 }
 

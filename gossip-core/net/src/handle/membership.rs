@@ -7,7 +7,7 @@ use gossip_core::Coordinate;
 use super::Handle;
 use crate::{
     Admission, Command, CommandError, Key, MemberFilter, MemberSnapshot, MemberWatch, NoAgreement,
-    NodeId, Ring, RingWatch, StateView, Value, WriteError,
+    NodeId, Placement, Ring, RingWatch, StateView, Value, WriteError,
 };
 
 /// # Members and attributes
@@ -104,30 +104,25 @@ impl Handle {
 
 /// # Sharding and distance
 impl Handle {
-    /// The placement ring of the members that are up and match a filter.
-    /// [`owner_of`](crate::Ring::owner_of) gives the member that owns a key.
+    /// The placement ring of the members that are up and match a [`MemberFilter`]. A [`Placement`]
+    /// adds zones and weights. [`owner_of`](Ring::owner_of) gives the member that owns a key.
     ///
-    /// Each call builds a ring, in O(n log n). To look up many keys, keep the ring that
-    /// [`Handle::watch_ring`] last yielded.
+    /// Each call builds a ring, in O(n log n). To look up many keys, keep
+    /// `watch_ring(..).into_current()`.
     #[must_use]
-    pub fn ring(&self, filter: MemberFilter) -> Ring {
-        self.owner.ring(&filter)
+    pub fn ring(&self, placement: impl Into<Placement>) -> Ring {
+        self.owner.ring(&placement.into())
     }
 
     /// Watches [`Handle::ring`]: yields the current ring, and then the latest one whenever it
-    /// differs. A slow consumer skips intermediate rings.
+    /// differs. A slow consumer skips intermediate rings. [`RingWatch::previous`] has the ring
+    /// before the change.
     ///
     /// Nodes learn of a change at different times, so a key can briefly have two owners or
     /// none. See [`placement`](gossip_core::placement).
     #[must_use]
-    pub fn watch_ring(&self, filter: MemberFilter) -> RingWatch {
-        self.owner.watch_ring(filter)
-    }
-
-    /// The estimated round-trip time from this node to a member. See [`Handle::estimate_rtt`].
-    #[must_use]
-    pub fn rtt(&self, to: NodeId) -> Option<Duration> {
-        self.read(|node| node.estimate_rtt(node.id(), to))
+    pub fn watch_ring(&self, placement: impl Into<Placement>) -> RingWatch {
+        self.owner.watch_ring(placement.into())
     }
 
     /// The estimated round-trip time between any two members. `None` if either has no

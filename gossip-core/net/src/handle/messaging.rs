@@ -16,7 +16,9 @@ use crate::{
 /// [`send_acked`](Self::send_acked) for a confirmation only.
 impl Handle {
     /// Sends a request to one member and returns its answer. The member serves it with
-    /// [`Handle::queries`] and [`Handle::answer`], even if it is this node.
+    /// [`Handle::queries`] and [`Handle::answer`], even if it is this node. It may also
+    /// [`serve`](Handle::serve) the topic. An error of its handler then arrives as the byte 0xff and
+    /// `error: `, followed by its text.
     ///
     /// The request is retransmitted until `timeout`, which is at most one minute. Abandoning the
     /// wait stops that, but the member may still serve it.
@@ -33,7 +35,6 @@ impl Handle {
     /// # Errors
     /// [`RequestError`] says why there is no answer, and
     /// [whether a retry is safe](crate::RequestError::is_retry_safe).
-    #[doc(alias = "call", alias = "rpc")]
     pub async fn request(
         &self,
         to: NodeId,

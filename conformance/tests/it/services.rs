@@ -1,0 +1,293 @@
+//! Serving and calling topics, current values, placements and typed payloads.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use conformance::service::Simulation;
+use conformance::sim::Durability;
+use conformance::testkit::{MILLI, SECOND};
+use futures_lite::StreamExt;
+use gossip_net::{Handle, MemberFilter, Placement, RequestError, SendError, Value, WriteError};
+
+/// Answers with its name, after a warm-up of three seconds.
+async fn serve(node: Handle) {
+    if node.sleep(3 * SECOND).await.is_err() {
+        return;
+    }
+    let mut server = node.serve("name").unwrap();
+    while let Some(request) = server.next().await {
+        request.reply(node.name().as_str());
+    }
+}
+
+fn idle(nodes: usize) -> Simulation {
+    let mut cluster = Simulation::of(nodes).start(|_| async {});
+    cluster.pass(10 * SECOND);
+    cluster
+}
+
+fn call(cluster: &mut Simulation, topic: &str, payload: &str) -> Result<Value, RequestError> {
+    let node = cluster.handle(0);
+    cluster.block_on(2 * SECOND, node.call(topic, "key", payload, SECOND))
+}
+
+/// Makes a call every 10 ms, and counts the answers and errors.
+fn load(cluster: &mut Simulation, calls: u32) -> BTreeMap<String, u32> {
+    let outcomes = Rc::new(RefCell::new(BTreeMap::new()));
+    for key in 0..calls {
+        let (node, outcomes) = (cluster.handle(0), outcomes.clone());
+        cluster.spawn(0, async move {
+            let outcome = node.call("name", key.to_string(), "", SECOND).await;
+            let outcome = outcome.map_or_else(|it| format!("{it:?}"), |it| it.to_string());
+            *outcomes.borrow_mut().entry(outcome).or_default() += 1;
+        });
+        cluster.pass(10 * MILLI);
+    }
+    cluster.pass(2 * SECOND);
+    outcomes.take()
+}
+
+#[test]
+fn a_restarted_server_is_in_no_ring_before_it_is_warm_although_it_has_a_store() {
+    for is_graceful in [true, false] {
+        let mut cluster = Simulation::of(3).disks(Durability::Synced).start(serve);
+        cluster.pass(20 * SECOND);
+        let ring = cluster.handle(0).watch_ring(Placement::serving("name"));
+        let ring = ring.into_current();
+        assert_eq!(ring.get().len(), 3);
+        if is_graceful {
+            let node = cluster.handle(2);
+            cluster
+                .block_on(30 * SECOND, node.leave_and_wait())
+                .unwrap();
+        }
+        cluster.restart(2);
+        cluster.pass(2 * SECOND);
+        assert_eq!(ring.get().len(), 2);
+        assert!(load(&mut cluster, 300).keys().eq(["n0", "n1", "n2"]));
+    }
+}
+
+#[test]
+fn no_call_fails_while_a_server_leaves() {
+    let mut cluster = Simulation::of(3).start(serve);
+    cluster.pass(20 * SECOND);
+    let leaving = cluster.handle(2);
+    cluster.spawn(2, async move {
+        leaving.sleep(SECOND + MILLI / 2).await.unwrap();
+        leaving.leave().unwrap();
+    });
+    assert!(load(&mut cluster, 300).keys().eq(["n0", "n1", "n2"]));
+}
+
+#[test]
+fn a_server_owns_no_key_until_its_node_is_ready() {
+    let mut cluster = Simulation::of(2).start(|_| async {});
+    cluster.cut_off([1]);
+    let node = cluster.handle(1);
+    let _server = node.serve("name").unwrap();
+    cluster.pass(10 * SECOND);
+    assert!(node.ring(Placement::serving("name")).is_empty());
+    cluster.heal();
+    cluster.pass(30 * SECOND);
+    let ring = cluster.handle(0).ring(Placement::serving("name"));
+    assert!(ring.members().eq([node.id()]));
+}
+
+#[test]
+fn a_dropped_server_passes_its_unread_and_later_calls_to_the_next_owner() {
+    let mut cluster = idle(3);
+    let (client, old, next) = (cluster.handle(0), cluster.handle(1), cluster.handle(2));
+    // Without the withdrawal, a subscription would make the node accept any topic.
+    let _log = old.subscribe();
+    let server = old.serve("name").unwrap();
+    cluster.pass(SECOND);
+    let waiting = old.clone();
+    cluster.spawn(1, async move {
+        waiting.sleep(100 * MILLI).await.unwrap();
+        drop(server);
+    });
+    cluster.spawn(2, async move {
+        next.sleep(300 * MILLI).await.unwrap();
+        let server = next.serve("name").unwrap();
+        server.for_each(|request| request.reply("next")).await;
+    });
+    assert_eq!(call(&mut cluster, "name", "").unwrap(), "next");
+    let late = cluster.block_on(2 * SECOND, client.request(old.id(), "name", "", SECOND));
+    assert_eq!(late, Err(RequestError::Refused));
+}
+
+#[test]
+fn a_call_that_may_have_been_served_is_not_repeated() {
+    let mut cluster = idle(3);
+    let served = Rc::new(RefCell::new(Vec::new()));
+    for number in [1, 2] {
+        let (node, served) = (cluster.handle(number), served.clone());
+        let server = node.serve("slow").unwrap();
+        cluster.spawn(
+            number,
+            server.for_each(move |it| served.borrow_mut().push((number, it))),
+        );
+    }
+    cluster.pass(SECOND);
+    let (node, outcome) = (cluster.handle(0), Rc::new(RefCell::new(None)));
+    let result = outcome.clone();
+    cluster.spawn(0, async move {
+        let called = node.call("slow", "key", "", 30 * SECOND).await;
+        *result.borrow_mut() = Some(called);
+    });
+    cluster.pass(SECOND);
+    let owner = served.borrow()[0].0;
+    cluster.crash(owner);
+    cluster.pass(20 * SECOND);
+    assert_eq!(outcome.take(), Some(Err(RequestError::MemberLost)));
+    assert_eq!(served.borrow().len(), 1);
+}
+
+#[test]
+fn the_errors_of_a_handler_reach_its_caller() {
+    for server in [0, 1] {
+        let mut cluster = idle(2);
+        assert_eq!(call(&mut cluster, "half", "2"), Err(RequestError::NoServer));
+        let requests = cluster.handle(server).serve_json::<u32>("half").unwrap();
+        let serving = requests.for_each(|request| match request.payload {
+            0 => {}
+            1 => request.reply(vec![0; 5000]),
+            number if number % 2 == 1 => request.fail(format_args!("{number} is odd")),
+            number => request.reply_json(&(number / 2)),
+        });
+        cluster.spawn(server, serving);
+        let node = cluster.handle(0);
+        let half = cluster.block_on(SECOND, node.call_json("half", "key", &8, SECOND));
+        assert_eq!(half, Ok(4));
+        let text = cluster.block_on(SECOND, node.call_json::<String>("half", "", &8, SECOND));
+        assert!(matches!(text, Err(RequestError::InvalidAnswer(_))));
+        let odd = Err(RequestError::Failed("3 is odd".into()));
+        let to = cluster.handle(server).id();
+        assert_eq!(
+            cluster.block_on(SECOND, node.request_json::<u32>(to, "half", &3, SECOND)),
+            odd
+        );
+        assert_eq!(
+            call(&mut cluster, "half", "1"),
+            Err(RequestError::AnswerTooLarge)
+        );
+        for (payload, reason) in [("0", "dropped"), ("x", "cannot decode")] {
+            let error = call(&mut cluster, "half", payload).unwrap_err();
+            assert!(error.to_string().contains(reason) && !error.is_retry_safe());
+        }
+    }
+}
+
+#[test]
+fn invalid_topics_and_documents_are_refused_at_once() {
+    let mut cluster = idle(1);
+    let node = cluster.handle(0);
+    let long = node.serve("t".repeat(120)).unwrap_err();
+    assert!(matches!(long, WriteError::TopicTooLong { .. }));
+    assert!(matches!(
+        call(&mut cluster, "", ""),
+        Err(RequestError::Send(_))
+    ));
+    let sent = node.send_json(node.id(), "numbers", &f64::NAN);
+    assert!(matches!(sent, Err(SendError::Encode(_))));
+    node.shutdown();
+    assert!(matches!(
+        call(&mut cluster, "any", ""),
+        Err(RequestError::Send(_))
+    ));
+}
+
+#[test]
+fn a_current_value_follows_peers_and_shows_own_writes_at_once() {
+    let mut cluster = idle(3);
+    let (node, peer) = (cluster.handle(0), cluster.handle(2));
+    let limit = node.map().watch_json::<u32>("config/limit").into_current();
+    let settings = node.map().watch_prefix("config/").into_current();
+    let databases = MemberFilter::up().attribute("role", "db");
+    let databases = node.watch_members_where(databases).into_current();
+    let sessions = node.member_state().watch_members(MemberFilter::up(), "s/");
+    let sessions = sessions.into_current();
+    let count = || {
+        sessions
+            .get()
+            .iter()
+            .map(|it| it.entries.len())
+            .sum::<usize>()
+    };
+    let before = settings.get();
+    for number in 1..200 {
+        node.map().put_json("config/limit", &number).unwrap();
+        assert_eq!(*limit.get(), Some(number));
+    }
+    node.set("role", "db").unwrap();
+    assert_eq!((databases.get().len(), settings.get().len()), (1, 1));
+    assert!(before.is_empty());
+
+    peer.map().put("config/limit", "not a number").unwrap();
+    peer.map()
+        .put_json_with_ttl("config/lease", &[1], 5 * SECOND)
+        .unwrap();
+    peer.set("role", "db").unwrap();
+    peer.member_state().put_json("s/ada", &true).unwrap();
+    cluster.pass(SECOND);
+    peer.map().put("config/limit", "not a number").unwrap();
+    cluster.pass(SECOND);
+    assert_eq!(*limit.get(), Some(199));
+    assert_eq!(settings.get().get("config/lease").unwrap(), "[1]");
+    assert_eq!((databases.get().len(), count()), (2, 1));
+    assert_eq!(
+        node.member_state().get_json(peer.id(), "s/ada").unwrap(),
+        Some(true)
+    );
+
+    cluster.crash(2);
+    node.map().delete("config/limit").unwrap();
+    cluster.pass(15 * SECOND);
+    assert_eq!((*limit.get(), settings.get().len()), (None, 0));
+    assert_eq!((databases.get().len(), count()), (1, 0));
+    let state = node.member_state();
+    assert_eq!(state.entries("s/").len(), 1);
+    assert_eq!(state.entries_where(MemberFilter::up(), "s/"), []);
+
+    // More changes than a watch tracks, and more keys than it reads in one step.
+    for number in 0..5000 {
+        node.map().put(format!("config/{number}"), "").unwrap();
+    }
+    assert_eq!(settings.get().len(), 5000);
+}
+
+#[test]
+fn a_ring_takes_zones_and_weights_from_attributes_and_keeps_the_previous_one() {
+    let mut cluster = idle(6);
+    let nodes = cluster.handles();
+    for (number, node) in nodes.iter().enumerate() {
+        node.set("zone", ["a", "b", "c"][number % 3]).unwrap();
+    }
+    nodes[5].set("disks", "none").unwrap();
+    cluster.pass(SECOND);
+    let placement = Placement::from(MemberFilter::up());
+    let mut rings = nodes[0].watch_ring(placement.zone_from("zone").weight_from("disks"));
+    let first = cluster.block_on(SECOND, rings.next()).unwrap();
+    assert_eq!((first.len(), rings.previous().len()), (6, 0));
+    let number_of = |id| nodes.iter().position(|it| it.id() == id).unwrap();
+    for key in 0..100_u8 {
+        let owners = first.owners(&[key], 3).into_iter();
+        let zones: BTreeSet<_> = owners.map(|id| number_of(id) % 3).collect();
+        assert_eq!(zones.len(), 3);
+    }
+
+    nodes[1].set("disks", "0").unwrap();
+    nodes[2].set("disks", "12").unwrap();
+    cluster.pass(SECOND);
+    let second = cluster.block_on(SECOND, rings.next()).unwrap();
+    assert_eq!(rings.previous().digest(), first.digest());
+    assert!(!second.contains(nodes[1].id()));
+    let owned = (0..1000).filter(|key| second.owner_of(key.to_string()) == Some(nodes[2].id()));
+    assert!((680..820).contains(&owned.count()));
+
+    let server = nodes[3].serve("name").unwrap();
+    server.set_weight(0).unwrap();
+    assert!(nodes[3].ring(Placement::serving("name")).is_empty());
+}

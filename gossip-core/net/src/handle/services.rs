@@ -1,0 +1,54 @@
+//! The handle methods for sharded services.
+
+use std::time::Duration;
+
+use super::Handle;
+use crate::{RequestError, Server, Value, WriteError};
+
+/// # Services
+///
+/// The members that serve a topic share its keys, and a call goes to the owner of its key.
+impl Handle {
+    /// Serves a topic, and returns its requests. The node is in the topic's
+    /// [ring](crate::Placement::serving) from when it is [ready](Handle::wait_ready) until the result
+    /// is dropped, so call this once the service is warm. A restarted node serves nothing until then.
+    ///
+    /// If a node has several servers for a topic, each request goes to one of them. Peers see the
+    /// offer as the attribute `gossip/serves/TOPIC`, whose value is the node's weight.
+    ///
+    /// # Errors
+    /// [`WriteError`] if the topic is invalid, the node's attributes are full, or it is leaving or
+    /// has stopped.
+    pub fn serve(&self, topic: impl AsRef<str>) -> Result<Server, WriteError> {
+        self.owner.serve(topic.as_ref(), Ok)
+    }
+
+    /// Sends a request to the member that owns `key` among those that [serve](Handle::serve) the
+    /// topic, and returns its answer. That may be this node. The key only selects the member, and is
+    /// not sent.
+    ///
+    /// While the topic has no server, or the owner certainly has not served the request, the call is
+    /// repeated with the current owner until `timeout`, which is at most one minute. It is therefore
+    /// served at most once, like a [`request`](Handle::request). If the owner crashes, the calls that
+    /// it may have received fail.
+    ///
+    /// Nodes learn of a change at different times, so a key can briefly have two owners. In a
+    /// partition, it has one on each side.
+    ///
+    /// # Errors
+    /// [`RequestError::Failed`] has the error of the handler. The other variants say why there is no
+    /// answer, and [whether a retry is safe](RequestError::is_retry_safe).
+    #[doc(alias = "rpc", alias = "forward")]
+    pub async fn call(
+        &self,
+        topic: impl AsRef<str>,
+        key: impl AsRef<[u8]>,
+        payload: impl Into<Vec<u8>>,
+        timeout: Duration,
+    ) -> Result<Value, RequestError> {
+        let (topic, key) = (topic.as_ref(), key.as_ref());
+        self.calls
+            .call(&self.owner, topic, key, payload.into(), timeout)
+            .await
+    }
+}

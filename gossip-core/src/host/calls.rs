@@ -1,0 +1,108 @@
+//! Calls: requests to whichever member owns a key.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::future::pending;
+use core::time::Duration;
+use std::sync::{Mutex, PoisonError};
+
+use super::current::Current;
+use super::reply::decode;
+use super::state::Host;
+use super::waits::yield_on_error;
+use crate::adapter::items::{RequestError, SendError};
+use crate::adapter::placement::Placement;
+use crate::api::command::CommandError;
+use crate::base::identity::NodeId;
+use crate::base::key_value::{Key, Value};
+use crate::base::query_id::MAX_QUERY_TIMEOUT;
+use crate::placement::Ring;
+
+/// The first pause before a call is repeated. A new ring usually arrives within it.
+const MIN_CALL_BACKOFF: Duration = Duration::from_millis(5);
+const MAX_CALL_BACKOFF: Duration = Duration::from_millis(100);
+
+/// The number of topics whose rings are kept up to date. Another one is built for each call.
+const MAX_CALLED_TOPICS: usize = 256;
+
+/// Makes calls, and keeps the rings of their topics.
+///
+/// It is no part of the node's state, because a watch refers to that.
+#[derive(Debug, Default)]
+pub struct Calls(Mutex<BTreeMap<String, Current<Ring>>>);
+
+impl Calls {
+    /// Sends a request to the owner of a key, until a member has it or may have it.
+    ///
+    /// # Errors
+    /// The reason why the last attempt has no answer.
+    pub async fn call(
+        &self,
+        host: &Host,
+        topic: &str,
+        key: &[u8],
+        payload: Vec<u8>,
+        timeout: Duration,
+    ) -> Result<Value, RequestError> {
+        let deadline = host.now() + timeout.min(MAX_QUERY_TIMEOUT);
+        let mut backoff = MIN_CALL_BACKOFF;
+        loop {
+            let result = match self.owner(host, topic, key) {
+                Ok(owner) => {
+                    let left = deadline - host.now();
+                    host.request_of_server(owner, topic, payload.clone(), left)
+                        .await
+                }
+                Err(error) => yield_on_error(Err(error)).await,
+            };
+            let may_succeed_later = result.as_ref().is_err_and(|error| {
+                error.is_retry_safe() && !matches!(error, RequestError::Send(_))
+            });
+            // An attempt without time for its answer would turn a certain outcome into an unknown one.
+            if !may_succeed_later || deadline - host.now() < backoff.saturating_mul(2) {
+                return result;
+            }
+            host.timeout(backoff, pending::<()>()).await;
+            backoff = backoff.saturating_mul(2).min(MAX_CALL_BACKOFF);
+        }
+    }
+
+    fn owner(&self, host: &Host, topic: &str, key: &[u8]) -> Result<NodeId, RequestError> {
+        match self.ring(host, topic)?.get().owner(key) {
+            Some(owner) => Ok(owner),
+            None if host.is_running() => Err(RequestError::NoServer),
+            None => Err(SendError::from(CommandError::Stopped).into()),
+        }
+    }
+
+    fn ring(&self, host: &Host, topic: &str) -> Result<Current<Ring>, SendError> {
+        let mut rings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(ring) = rings.get(topic) {
+            return Ok(ring.clone());
+        }
+        Key::parse_short(topic)?;
+        if rings.len() >= MAX_CALLED_TOPICS {
+            rings.pop_last();
+        }
+        let ring = host.watch_ring(Placement::serving(topic)).into_current();
+        rings.insert(topic.into(), ring.clone());
+        Ok(ring)
+    }
+}
+
+impl Host {
+    /// Like [`Host::request`], but reads the error of a [`Server`](super::Server) as one.
+    ///
+    /// # Errors
+    /// The reason why there is no answer.
+    pub async fn request_of_server(
+        &self,
+        to: NodeId,
+        topic: &str,
+        payload: Vec<u8>,
+        timeout: Duration,
+    ) -> Result<Value, RequestError> {
+        decode(self.request(to, topic, payload, timeout).await?)
+    }
+}
