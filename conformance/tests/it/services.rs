@@ -177,6 +177,13 @@ fn the_errors_of_a_handler_reach_its_caller() {
             let error = call(&mut cluster, "half", payload).unwrap_err();
             assert!(error.to_string().contains(reason) && !error.is_retry_safe());
         }
+        for counted in [
+            r#""no_server"} 1"#,
+            r#""failed"} 3"#,
+            r#""invalid_answer"} 1"#,
+        ] {
+            assert!(node.prometheus().contains(counted), "{counted}");
+        }
     }
 }
 

@@ -10,7 +10,6 @@ use std::sync::{Mutex, PoisonError};
 use super::current::Current;
 use super::reply::decode;
 use super::state::Host;
-use super::waits::yield_on_error;
 use crate::adapter::items::{RequestError, SendError};
 use crate::adapter::placement::Placement;
 use crate::api::command::CommandError;
@@ -33,7 +32,8 @@ const MAX_CALLED_TOPICS: usize = 256;
 pub struct Calls(Mutex<BTreeMap<String, Current<Ring>>>);
 
 impl Calls {
-    /// Sends a request to the owner of a key, until a member has it or may have it.
+    /// Sends a request to the owner of a key, until a member has it or may have it. Run it in
+    /// [`Host::counted_request`].
     ///
     /// # Errors
     /// The reason why the last attempt has no answer.
@@ -54,7 +54,7 @@ impl Calls {
                     host.request_of_server(owner, topic, payload.clone(), left)
                         .await
                 }
-                Err(error) => yield_on_error(Err(error)).await,
+                Err(error) => Err(error),
             };
             let may_succeed_later = result.as_ref().is_err_and(|error| {
                 error.is_retry_safe() && !matches!(error, RequestError::Send(_))
@@ -92,7 +92,8 @@ impl Calls {
 }
 
 impl Host {
-    /// Like [`Host::request`], but reads the error of a [`Server`](super::Server) as one.
+    /// Sends a request, and reads the error of a [`Server`](super::Server) as one. Run it in
+    /// [`Host::counted_request`].
     ///
     /// # Errors
     /// The reason why there is no answer.
@@ -103,6 +104,6 @@ impl Host {
         payload: Vec<u8>,
         timeout: Duration,
     ) -> Result<Value, RequestError> {
-        decode(self.request(to, topic, payload, timeout).await?)
+        decode(self.try_request(to, topic, payload, timeout).await?)
     }
 }

@@ -43,6 +43,9 @@ impl RequestCounts {
     const fn counter_of(&self, error: &RequestError) -> &AtomicU64 {
         match error {
             RequestError::Send(_) => &self.not_sent,
+            RequestError::NoServer => &self.no_server,
+            RequestError::Failed(_) => &self.failed,
+            RequestError::InvalidAnswer(_) => &self.invalid_answer,
             RequestError::NotUp => &self.not_up,
             RequestError::Refused => &self.refused,
             RequestError::Busy => &self.busy,

@@ -352,7 +352,7 @@ impl Host {
     }
 
     /// Runs `request`, counts its outcome in `gossip_requests_total`, and yields once if it has
-    /// failed. An operation that adds errors of its own to [`Host::try_request`] runs in here as a
+    /// failed. An operation that adds errors of its own to a request runs in here as a
     /// whole, so that it is counted once and as its caller sees it.
     ///
     /// # Errors
@@ -369,7 +369,7 @@ impl Host {
     ///
     /// # Errors
     /// The reason why there is no answer.
-    pub async fn try_request(
+    pub(super) async fn try_request(
         &self,
         to: NodeId,
         topic: &str,

@@ -21,10 +21,12 @@ impl Handle {
         gossip_core::host::metrics::exposition(&self.metric_list())
     }
 
-    /// The samples of [`Handle::prometheus`]. Not covered by the compatibility promise.
-    #[doc(hidden)]
+    /// The metrics of [`Handle::prometheus`] as data, for a registry such as the `metrics` crate,
+    /// `prometheus-client` or OpenTelemetry. Each name occurs once.
+    ///
+    /// It visits every member and calls [`Handle::transport_stats`], so call it once per scrape.
     #[must_use]
-    pub fn metric_list(&self) -> Vec<gossip_core::host::metrics::Metric> {
+    pub fn metric_list(&self) -> Vec<crate::Metric> {
         self.owner
             .metrics(&self.tls().map(|tls| tls.status()).unwrap_or_default())
     }

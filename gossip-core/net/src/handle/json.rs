@@ -1,5 +1,6 @@
 //! The handle methods that send and receive JSON documents.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use gossip_core::host::{DeserializeOwned, Serialize};
@@ -45,7 +46,14 @@ impl Handle {
         request: &(impl Serialize + ?Sized),
         timeout: Duration,
     ) -> Result<A, RequestError> {
-        decode(&self.call(topic, key, encode(request)?, timeout).await?)
+        let (topic, key, payload) = (topic.as_ref(), key.as_ref(), encode(request));
+        let call = pin!(async {
+            let call = self
+                .calls
+                .call(&self.owner, topic, key, payload?.into(), timeout);
+            decode(&call.await?)
+        });
+        self.owner.counted_request(call).await
     }
 
     /// Like [`Handle::request`], with documents as the request and the answer.
@@ -59,13 +67,14 @@ impl Handle {
         request: &(impl Serialize + ?Sized),
         timeout: Duration,
     ) -> Result<A, RequestError> {
-        let (topic, payload) = (topic.as_ref(), encode(request)?.into());
-        decode(
-            &self
+        let (topic, payload) = (topic.as_ref(), encode(request));
+        let request = pin!(async {
+            let request = self
                 .owner
-                .request_of_server(to, topic, payload, timeout)
-                .await?,
-        )
+                .request_of_server(to, topic, payload?.into(), timeout);
+            decode(&request.await?)
+        });
+        self.owner.counted_request(request).await
     }
 
     /// Like [`Handle::send_acked`], with a document as the message.

@@ -1,5 +1,6 @@
 //! The handle methods for sharded services.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use super::Handle;
@@ -47,8 +48,10 @@ impl Handle {
         timeout: Duration,
     ) -> Result<Value, RequestError> {
         let (topic, key) = (topic.as_ref(), key.as_ref());
-        self.calls
-            .call(&self.owner, topic, key, payload.into(), timeout)
-            .await
+        let call = pin!(
+            self.calls
+                .call(&self.owner, topic, key, payload.into(), timeout)
+        );
+        self.owner.counted_request(call).await
     }
 }
