@@ -216,12 +216,9 @@ pub use crate::json::JsonError;
 #[cfg(feature = "unstable")]
 pub use crate::model::replica;
 // For the agent's config file. Exempt from the compatibility promise.
-#[cfg(all(feature = "serde", feature = "std"))]
-#[doc(hidden)]
-pub use crate::serde_repr::config::deserialize_size;
 #[cfg(feature = "serde")]
 #[doc(hidden)]
-pub use crate::serde_repr::config::{ProtocolTable, parse_duration};
+pub use crate::serde_repr::config::{self as config_file, parse_duration};
 #[cfg(feature = "map")]
 pub use node::ReplicationWait;
 pub use node::{

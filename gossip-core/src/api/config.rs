@@ -41,6 +41,11 @@ const DEFAULT_SAFE_DATAGRAM: u16 = 1200;
 /// The direction in which anti-entropy exchanges carry updates. Must match on all nodes: a
 /// pull-only node learns nothing from a push-only node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum Mode {
     /// The initiator sends its updates to the peer.
     Push,
@@ -53,6 +58,11 @@ pub enum Mode {
 
 /// How updates spread through the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum Dissemination {
     /// Updates are pushed immediately along trees that span the members, ordered by node id.
     /// Periodic anti-entropy repairs what the push missed.
@@ -65,6 +75,11 @@ pub enum Dissemination {
 /// The distribution used to compute phi. Phi is `-log10` of the probability that a live neighbour
 /// stays silent for the observed time, given its past heartbeat intervals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum PhiModel {
     /// The predictive Student t distribution, which is more tolerant while there are few samples.
     #[default]

@@ -14,7 +14,7 @@
 //!
 //! Configuration is written by people, and has its own representation in `config`.
 
-pub(crate) mod config;
+pub mod config;
 #[cfg(test)]
 mod tests;
 
@@ -231,7 +231,10 @@ impl Serialize for Value {
 impl<'de> Deserialize<'de> for Value {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(serde::Deserialize)]
-        #[serde(untagged)]
+        #[serde(
+            untagged,
+            expecting = "expected a string in quotes, or a table with the bytes under `hex`"
+        )]
         enum Form {
             Text(String),
             Binary { hex: String },

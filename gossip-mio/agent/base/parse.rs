@@ -268,7 +268,7 @@ fn serf_equivalent(event: &str) -> Option<&'static str> {
 }
 
 /// The words between backticks in a serde error message.
-pub(crate) fn quoted(message: &str) -> impl Iterator<Item = &str> {
+fn quoted(message: &str) -> impl Iterator<Item = &str> {
     message.split('`').skip(1).step_by(2)
 }
 

@@ -3,13 +3,11 @@
 //!
 //! Errors do not name the source, so that the caller can say what it is for.
 
-use std::borrow::Borrow;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Seek};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use encoding_rs::{DecoderResult, UTF_8};
-use serde::{Serialize, Serializer};
 use zeroize::Zeroizing;
 
 /// The maximum size of a configuration, key or token file, in bytes.
@@ -71,17 +69,6 @@ pub(crate) fn size(bytes: usize) -> String {
         Some((unit, name)) => format!("{} {name}", bytes / unit),
         None => format!("{bytes} bytes"),
     }
-}
-
-/// Serialises a path for display and comparison. Serde's own form fails unless it is UTF-8.
-pub(crate) fn serialize_path<S: Serializer>(
-    path: impl Borrow<Option<PathBuf>>,
-    to: S,
-) -> Result<S::Ok, S::Error> {
-    path.borrow()
-        .as_deref()
-        .map(Path::to_string_lossy)
-        .serialize(to)
 }
 
 fn decode(bytes: &[u8]) -> io::Result<Zeroizing<String>> {

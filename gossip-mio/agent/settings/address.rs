@@ -1,65 +1,11 @@
 //! The `bind` and `advertise` settings.
 
 use std::net::SocketAddr;
-use std::str::FromStr;
 
 use gossip_mio::Config;
-use gossip_mio::gossip_core::adapter::{AdvertiseError, AdvertisedHost};
-use serde::de::Error;
-use serde::{Deserialize, Deserializer, Serialize};
+use gossip_mio::gossip_core::config_file::DEFAULT_PORT;
 
 use crate::base::parse;
-
-pub(super) const DEFAULT_PORT: u16 = 7946;
-
-/// The address to advertise, or the name to derive it from at start.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-pub(super) enum Advertise {
-    Address(SocketAddr),
-    Host(String),
-}
-
-impl Advertise {
-    pub(super) fn apply(&self, config: &mut Config) {
-        match self {
-            Self::Address(address) => config.advertise = Some(*address),
-            Self::Host(host) => config.advertise_host = Some(host.clone()),
-        }
-    }
-}
-
-impl FromStr for Advertise {
-    type Err = AdvertiseError;
-
-    fn from_str(text: &str) -> Result<Self, AdvertiseError> {
-        if let Ok(address) = text.parse() {
-            return Ok(Self::Address(address));
-        }
-        let AdvertisedHost { host, port, .. } = text.parse()?;
-        Ok(match host.parse() {
-            Ok(ip) => Self::Address(SocketAddr::new(ip, port)),
-            Err(_) => Self::Host(text.to_owned()),
-        })
-    }
-}
-
-impl TryFrom<String> for Advertise {
-    type Error = AdvertiseError;
-
-    fn try_from(text: String) -> Result<Self, AdvertiseError> {
-        text.parse()
-    }
-}
-
-impl From<Advertise> for String {
-    fn from(advertise: Advertise) -> Self {
-        match advertise {
-            Advertise::Address(address) => address.to_string(),
-            Advertise::Host(host) => host,
-        }
-    }
-}
 
 /// Parses the address to bind, whose port is optional.
 pub(super) fn parse_bind(text: &str) -> Result<SocketAddr, String> {
@@ -67,10 +13,14 @@ pub(super) fn parse_bind(text: &str) -> Result<SocketAddr, String> {
     parse::address(text).or_else(|_| parse::address(&format!("{text}:{DEFAULT_PORT}")))
 }
 
-/// Reads `bind` like its flag, which accepts an interface name as an IPv6 zone.
-pub(super) fn bind<'de, D: Deserializer<'de>>(from: D) -> Result<SocketAddr, D::Error> {
-    let text = String::deserialize(from)?;
-    parse_bind(&text).map_err(|_| D::Error::custom("invalid socket address"))
+/// Replaces an interface name in the IPv6 zone of `bind` by its index, which takes a system call.
+pub(super) fn resolve_zone(table: &mut toml::Table) {
+    if let Some(toml::Value::String(text)) = table.get_mut("bind")
+        && text.contains('%')
+        && let Ok(address) = parse_bind(text)
+    {
+        *text = address.to_string();
+    }
 }
 
 /// A copy of `config` with placeholders for what only the running agent knows: the port that the

@@ -35,6 +35,22 @@ pub(super) fn section_of(name: &str) -> Option<&'static str> {
     keys.find(|(_, known)| *known == name).map(|found| found.0)
 }
 
+/// The keys of a section, or without one, the names of the top level.
+pub(super) fn names_in(section: Option<&str>) -> Vec<&'static str> {
+    let keys = all().map(|(key, _)| key);
+    let mut names: Vec<_> = match section {
+        Some(section) => keys
+            .filter_map(|key| key.strip_prefix(section)?.strip_prefix('.'))
+            .collect(),
+        None => keys
+            .filter_map(|key| key.split('.').next())
+            .chain(["on"])
+            .collect(),
+    };
+    names.dedup();
+    names
+}
+
 /// The key of the preset or protocol setting that an option such as `phi-convict` is named after.
 pub(crate) fn tuning_key(option: &str) -> Option<String> {
     let key = match option {

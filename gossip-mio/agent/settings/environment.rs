@@ -198,6 +198,10 @@ fn assignment(key: &'static str, default: &Json, text: &str) -> Result<Assignmen
             return Err("the list is empty: add an item, or unset the variable".to_owned());
         }
         Json::Bool(_) => parse::truth(whole)?.into(),
+        Json::Number(number) if number.is_f64() => {
+            whole.parse().map_or_else(|_| whole.into(), Value::Float)
+        }
+        // Text may be a size with a unit.
         Json::Number(_) => whole.parse().map_or_else(|_| whole.into(), Value::Integer),
         Json::Array(_) => items.collect::<Vec<_>>().into(),
         Json::Object(_) => {

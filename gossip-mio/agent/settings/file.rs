@@ -1,18 +1,15 @@
 //! Reads and writes one config file. Errors give the line number and a remedy.
 
-use std::ops::Range;
 use std::path::Path;
 
-use gossip_mio::gossip_core::{Encryption, ProtocolTable};
+use gossip_mio::gossip_core::Encryption;
+use serde_path_to_error::Segment;
 use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
 
 use super::{Settings, catalog};
 use crate::base::invisible::is_easily_overlooked;
-use crate::base::parse::{self, nearest, quoted};
-
-const TOLERANT_REMEDY: &str = "there is no preset tolerant, because the default tolerates the same \
-    pauses: remove it, and set trust_refusals = true under [protocol] to detect a killed agent as quickly";
+use crate::base::parse;
 
 /// A config file whose keys and types are valid.
 pub(super) struct File {
@@ -26,10 +23,7 @@ pub(super) struct File {
 struct Entry {
     key: String,
     key_start: usize,
-    value: Range<usize>,
     text: Option<String>,
-    /// The rest of a dotted key, such as `.version` for `app.version`.
-    nested: String,
 }
 
 impl File {
@@ -44,13 +38,33 @@ impl File {
             None => format!("{}: {sentence}", path.display()),
         };
         let syntax = |error| locate(&error, syntax_error(text, &error));
-        let entries = entries(DeTable::parse(text).map_err(syntax)?.get_ref());
-        Settings::parse(text).map_err(|error| locate(&error, value_error(&entries, &error)))?;
-        let table: Table = text.parse().map_err(syntax)?;
+        let spanned = DeTable::parse(text).map_err(syntax)?.into_inner();
+        // The syntax is valid, so only a number can fail.
+        let table: Table = text.parse().map_err(|error| {
+            locate(
+                &error,
+                "the number is too large: put text in quotes".to_owned(),
+            )
+        })?;
+        let entries = entries(&spanned);
+        let top = DeValue::Table(spanned);
+        // A `Table` would pass a date on as a string, and may spell it differently.
+        if let Some(offset) = first_date(&top) {
+            return Err(format!(
+                "{}: no setting is a date: put the value in quotes",
+                place(offset)
+            ));
+        }
+        if let Err(invalid) = Settings::from_table(&table) {
+            let offset = offset_of(&invalid.path, &top);
+            return Err(format!("{}: {}", place(offset), invalid.sentence));
+        }
         let warning = |entry: &Entry| {
-            let warning = match entry.key.split_once('.')? {
+            let warning = match entry.key.split_once('.').unwrap_or(("", &entry.key)) {
                 ("attributes", name) => misplaced_attribute(name, entry, text, &table)?,
-                ("protocol" | "streams", _) => parse::months_warning(entry.text.as_ref()?)?,
+                ("protocol" | "streams", _) | ("tls", "check_every") | ("", "resolve_every") => {
+                    parse::months_warning(entry.text.as_ref()?)?
+                }
                 _ => return None,
             };
             Some(format!("{}: {warning}", place(entry.key_start)))
@@ -71,9 +85,7 @@ fn entries(top: &DeTable<'_>) -> Vec<Entry> {
     let entry = |key, key_start, value: &toml::Spanned<DeValue<'_>>| Entry {
         key,
         key_start,
-        value: value.span(),
         text: value.get_ref().as_str().map(str::to_owned),
-        nested: nested_key(value.get_ref()),
     };
     let mut entries = Vec::new();
     for (key, value) in top {
@@ -88,14 +100,38 @@ fn entries(top: &DeTable<'_>) -> Vec<Entry> {
     entries
 }
 
-/// The path to the first value within a table. `hex` is the form of a binary value, and no key.
-fn nested_key(value: &DeValue<'_>) -> String {
-    match value.as_table().and_then(|table| table.iter().next()) {
-        Some((key, value)) if key.get_ref() != "hex" => {
-            format!(".{}{}", key.get_ref(), nested_key(value.get_ref()))
-        }
-        _ => String::new(),
+/// The position of a date or a time within `value`.
+fn first_date(value: &DeValue<'_>) -> Option<usize> {
+    let within = |inner: &toml::Spanned<DeValue<'_>>| match inner.get_ref() {
+        DeValue::Datetime(_) => Some(inner.span().start),
+        other => first_date(other),
+    };
+    match value {
+        DeValue::Table(table) => table.values().find_map(within),
+        DeValue::Array(items) => items.iter().find_map(within),
+        _ => None,
     }
+}
+
+/// The position of the key or list item that `path` leads to.
+fn offset_of(path: &[Segment], top: &DeValue<'_>) -> usize {
+    let mut offset = 0;
+    let mut value = top;
+    for segment in path {
+        let next = match (segment, value) {
+            (Segment::Map { key }, DeValue::Table(table)) => table
+                .get_key_value(key.as_str())
+                .map(|(key, value)| (key.span(), value)),
+            (Segment::Seq { index }, DeValue::Array(items)) => {
+                items.get(*index).map(|item| (item.span(), item))
+            }
+            _ => None,
+        };
+        let Some((span, next)) = next else { break };
+        offset = span.start;
+        value = next.get_ref();
+    }
+    offset
 }
 
 /// Warns about a setting that became an attribute because it follows the `[attributes]` header.
@@ -179,57 +215,17 @@ fn holds_application_data(text: &str) -> bool {
     places.any(|line| line.contains("attributes") || line.contains("where"))
 }
 
-/// Describes an unknown key or an invalid value.
-fn value_error(entries: &[Entry], error: &toml::de::Error) -> String {
-    let sentence = sentence(error.message());
-    let at = error.span().map_or(0, |span| span.start);
-    let Some(entry) = entries.iter().find(|entry| entry.value.contains(&at)) else {
-        return sentence;
-    };
-    match (
-        entry.key.strip_prefix("attributes."),
-        catalog::default_of(&entry.key),
-    ) {
-        (Some(name), _) if catalog::is_top_level(name) => wrong_section(name).unwrap_or(sentence),
-        (Some(name), _) if catalog::is_section(name) && entry.text.is_none() => {
-            format!("{name} is under [attributes]: start its own section with [{name}]")
-        }
-        (Some(name), _) if !entry.nested.is_empty() => {
-            let key = parse::shorten(&format!("{name}{}", entry.nested));
-            format!("an attribute key with a dot needs quotes: write {key} under [attributes]")
-        }
-        (_, Some(default)) if default.is_number() && !sentence.contains("like") => {
-            format!("{sentence}, like {default}")
-        }
-        _ => sentence,
-    }
-}
-
-fn wrong_section(name: &str) -> Option<String> {
-    let remedy = match catalog::is_top_level(name) {
-        true => "move it above the first [section]".to_owned(),
-        false => format!("put it under [{}]", catalog::section_of(name)?),
-    };
-    Some(format!("{name} is in the wrong section: {remedy}"))
-}
-
+#[cfg(test)]
 impl Settings {
-    pub(crate) fn parse(text: &str) -> Result<Self, toml::de::Error> {
-        let mut settings: Self = toml::from_str(text)?;
-        settings.fill_protocol();
-        Ok(settings)
-    }
-
-    /// Spells out the preset, because `config print` and reloads need the value of every key.
-    pub(super) fn fill_protocol(&mut self) {
-        self.protocol = ProtocolTable::of(&self.tuned_preset());
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        Self::from_table(&text.parse().unwrap()).map_err(|invalid| invalid.sentence)
     }
 }
 
 impl std::fmt::Display for Settings {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let mut settings = self.effective();
-        let keys = &mut settings.encryption;
+        let keys = &mut settings.node.encryption;
         // Without a key file, the default level would promise encryption that is not there.
         if keys.key_file.is_none() && keys.level == Some(Encryption::Require) {
             keys.level = None;
@@ -269,143 +265,12 @@ pub(super) fn differ(section: &str, one: &Table, other: &Table, names: &mut Vec<
     }
 }
 
-/// Formats a parser error as one sentence with a remedy.
-pub(super) fn sentence(message: &str) -> String {
-    // Such as: unknown field `a`, expected one of `b`, `c`
-    let mut words = quoted(message);
-    if let (true, Some(wrong)) = (message.starts_with("unknown "), words.next()) {
-        if message.starts_with("unknown field")
-            && let Some(sentence) = wrong_section(wrong)
-        {
-            return sentence;
-        }
-        if wrong == "tolerant" && !message.starts_with("unknown field") {
-            return TOLERANT_REMEDY.to_owned();
-        }
-        let known: Vec<_> = words.collect();
-        let only = known.first().copied().filter(|_| known.len() == 1);
-        let remedy = match nearest(wrong, known.iter().copied()).or(only) {
-            Some(nearest) => format!("did you mean {nearest}?"),
-            None => format!("use one of {}", known.join(", ")),
-        };
-        return format!("unknown key or value {wrong}: {remedy}");
-    }
-    for (part, hint) in [
-        (
-            "expected a table of settings",
-            "expected a section: write [protocol] on its own line, with its settings below",
-        ),
-        (
-            "data did not match",
-            "expected a string: put the value in quotes",
-        ),
-        (
-            "expected a string",
-            "expected a string: put the value in quotes",
-        ),
-        (
-            "expected a sequence",
-            "expected a list: put it in brackets, like [\"a\", \"b\"]",
-        ),
-        (
-            "expected struct",
-            "expected a section: write its name in brackets on its own line, with its settings below",
-        ),
-        (
-            "expected a map",
-            "expected a table: write it like { role = \"db\" }",
-        ),
-        (
-            "expected any value",
-            "the number is too large: put text in quotes",
-        ),
-        (
-            "expected u16",
-            "expected a whole number from 0 to 65535 without quotes",
-        ),
-        (
-            "expected a boolean",
-            "expected true or false, without quotes",
-        ),
-        (
-            "invalid socket address",
-            "expected IP:PORT, like \"127.0.0.1:7946\"",
-        ),
-    ] {
-        if message.contains(part) {
-            return hint.to_owned();
-        }
-    }
-    message.replace('\n', ", ")
-}
-
 #[cfg(test)]
 mod tests {
     use gossip_mio::gossip_core::Preset;
 
     use super::*;
     use crate::settings::defaults_of;
-
-    fn complaint(text: &str) -> String {
-        sentence(Settings::parse(text).unwrap_err().message())
-    }
-
-    #[test]
-    fn typo_suggests_the_nearest_key() {
-        for (text, expected) in [
-            (
-                "nmae = 'a'",
-                "unknown key or value nmae: did you mean name?",
-            ),
-            (
-                "[protocol]\nfan_out = 3",
-                "unknown key or value fan_out: did you mean fanout?",
-            ),
-            (
-                "preset = 'lna'",
-                "unknown key or value lna: did you mean lan?",
-            ),
-            ("preset = 'tolerant'", TOLERANT_REMEDY),
-            (
-                "[log]\nx = 1",
-                "unknown key or value x: use one of format, level, redact",
-            ),
-            (
-                "[protocol]\ngc_grace_seconds = 1",
-                "unknown key or value gc_grace_seconds: did you mean gc_grace?",
-            ),
-            (
-                "key_file = '/k'",
-                "key_file is in the wrong section: put it under [encryption]",
-            ),
-            (
-                "seeds = 'a:1'",
-                "expected a list: put it in brackets, like [\"a\", \"b\"]",
-            ),
-            (
-                "bind = '127.0.0'",
-                "expected IP:PORT, like \"127.0.0.1:7946\"",
-            ),
-            (
-                "[attributes]\nweight = 5",
-                "expected a string: put the value in quotes",
-            ),
-            (
-                "[[on]]\nevent = 'member_dwon'\nrun = ['x']",
-                "unknown event member_dwon: did you mean member_down?",
-            ),
-            (
-                "[[on]]\nevent = 'member_down'\nrun = []",
-                "the handler has no program: use run = [\"/path/to/program\"]",
-            ),
-            (
-                "[protocol]\ninterval = 'soon'",
-                "invalid interval: found \"soon\", expected a duration with a unit (ms, s, m, h or d), like \"1s\"",
-            ),
-        ] {
-            assert_eq!(complaint(text), expected, "{text}");
-        }
-    }
 
     #[test]
     fn file_overrides_its_preset() {
@@ -420,17 +285,75 @@ mod tests {
     }
 
     #[test]
-    fn the_library_reads_the_keys_that_it_shares_with_the_agent() {
-        let text = "preset = 'wan'\nname = 'a'\nseeds = ['b:1']\ncluster = 'c'\nexpect = 2
-            transport = 'auto'\nreceive_buffer = '1MiB'\nudp_offload = false
-            [streams]\nmax_outbound = 4\nidle_timeout = '1m'
-            [attributes]\nrole = 'db'\nraw = { hex = '00ff' }
-            [admit]\nranges = ['10.0.0.0/8']\nnames = ['b']
-            [protocol]\nmax_map = '1MiB'\ngc_grace = '60d'\ntrust_refusals = false";
-        let (agent, _) = Settings::parse(text).unwrap().config().ok().unwrap();
-        let read = |text: &str| toml::from_str::<gossip_mio::Config>(text).unwrap();
-        assert_eq!(read(text), agent);
-        assert_eq!(read(&toml::to_string(&agent).unwrap()), agent);
+    fn every_key_of_the_node_means_the_same_to_the_library() {
+        let release = include_str!("../../tests/compat/releases/0.11.0/config.toml");
+        let mut all: Table = release.parse().unwrap();
+        for own in ["state_dir", "control", "http", "ready", "log", "on"] {
+            all.remove(own).unwrap();
+        }
+        let newer = "seeds_to_come = true\nresolve_every = '5s'\nallow_plaintext = true
+            allow_unnamed_cluster = true\nencryption.level = 'accept'";
+        all.extend(newer.parse::<Table>().unwrap());
+        let tls = all["tls"].as_table_mut().unwrap();
+        tls.insert("check_every".into(), "3s".into());
+        let implied = "name = 'a'\nbind = '[::1]'\nadvertise = 'eth0'\ncluster = ''
+            tls = { ca = 'a', cert = 'b', key = 'c' }\nattributes.raw = { hex = '00ff' }
+            protocol = { gc_grace = '60d', trust_refusals = false }";
+        for text in [&all.to_string(), implied] {
+            let (agent, _) = Settings::parse(text).unwrap().config().ok().unwrap();
+            let read = |text: &str| toml::from_str::<gossip_mio::Config>(text).unwrap();
+            assert_eq!(read(text), agent);
+            assert_eq!(read(&toml::to_string(&agent).unwrap()), agent);
+        }
+        let config = Settings::parse(&all.to_string()).unwrap().config();
+        let (config, _) = config.ok().unwrap();
+        assert!(config.node.seeds_to_come);
+        assert_eq!(config.resolve_every.as_secs(), 5);
+        assert_eq!(config.tls.unwrap().check_every.as_secs(), 3);
+    }
+
+    #[test]
+    fn the_library_reads_a_section_of_an_applications_file() {
+        #[derive(Debug, serde::Deserialize)]
+        struct Application {
+            gossip: gossip_mio::Config,
+        }
+        let key = "ab".repeat(32);
+        let text = format!(
+            "[gossip]\nname = 'web-1'\nbind = '10.0.0.1:7946'\nkeys = ['{key}']
+            seeds = ['10.0.0.2:7946', 'seed.example:7946']\nattributes = {{ role = 'web' }}
+            [gossip.protocol]\ninterval = '2s'"
+        );
+        let mut expected = gossip_mio::Config::new("web-1", "10.0.0.1:7946".parse().unwrap());
+        expected.seeds = vec!["10.0.0.2:7946".into(), "seed.example:7946".into()];
+        expected.node.keys = vec![[0xab; 32].into()];
+        expected.node.attributes = vec![parse::attribute("role=web").unwrap()];
+        expected.node.interval = std::time::Duration::from_secs(2);
+        let read = toml::from_str::<Application>;
+        assert_eq!(read(&text).unwrap().gossip, expected);
+
+        // The whole error, because `toml` adds a line of the file to it.
+        let error = read(&text.replace(&key, &key[1..]))
+            .unwrap_err()
+            .to_string();
+        assert!(error.contains("keys: expected a list"), "{error}");
+        assert!(!error.contains("abab"), "{error}");
+    }
+
+    #[test]
+    fn an_error_has_the_line_of_its_key_or_item() {
+        for (text, line) in [
+            ("name = 'a'\n\nnmae = 'b'", 3),
+            ("[log]\n[protocol]\nwindow = 4\nfanout = '3'", 4),
+            ("[admit]\nranges = [\n'::1',\n'b',\n]", 4),
+            ("[[on]]\nquery = 'q'\nrun = ['a']\n[[on]]\nquery = 'q'", 4),
+            ("[[on]]\nquery = 'q'\nrun = ['a']\ntimeout = 3", 4),
+            ("[attributes]\nbuilt = 2024-01-01 10:00:00", 2),
+            ("\nexpect = 99999999999999999999999", 2),
+        ] {
+            let error = File::parse(text, Path::new("f")).err().unwrap();
+            assert!(error.starts_with(&format!("line {line} of f:")), "{error}");
+        }
     }
 
     #[test]

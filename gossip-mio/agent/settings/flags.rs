@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use clap::{Args, Command, FromArgMatches};
 use gossip_mio::TransportKind;
+use gossip_mio::gossip_core::config_file::Advertise;
 use gossip_mio::gossip_core::{AddressRange, Compression, Encryption, Key, Name, Value};
 
 use super::environment::Environment;
 use super::sources::Piped;
-use super::tls::TlsSettings;
-use super::{Advertise, Range, Settings, Sources, address, host, protection};
+use super::tls::TlsFlags;
+use super::{Settings, Sources, address, host, protection};
 use crate::base::failure::Failure;
 use crate::base::{parse, variables};
 use crate::output::log::Level;
@@ -130,7 +131,7 @@ pub(crate) struct Flags {
     accept_key_changes: Option<bool>,
 
     #[command(flatten)]
-    tls: TlsSettings,
+    tls: TlsFlags,
 
     /// The time between gossip rounds, such as 500ms or 1s; 1s to 3s is recommended [default: 1s]
     #[arg(long, env = "GOSSIP_INTERVAL", value_name = "TIME", value_parser = parse::duration)]
@@ -220,8 +221,8 @@ impl Flags {
         let warning = protection::empty_source_warning(&sources, &settings);
         settings.notes.extend(warning);
         settings.empty_source = sources.empty.first().cloned();
-        if settings.name.is_none() {
-            settings.name = Some(host::name()?);
+        if settings.node.name.is_none() {
+            settings.node.name = Some(host::name()?);
             settings.is_named_after_host = true;
         }
         Ok(settings)
@@ -243,32 +244,31 @@ impl Flags {
     /// A list replaces the files' list, except that attributes are merged by key.
     fn apply(&self, mut all: Settings) -> Result<Settings, Failure> {
         let flags = self.clone();
-        all.name = flags.name.or(all.name);
-        all.bind = flags.bind.unwrap_or(all.bind);
-        all.advertise = flags.advertise.or(all.advertise);
-        all.transport = flags.transport.or(all.transport);
-        all.cluster = flags.cluster.or(all.cluster);
-        all.allow_plaintext = flags.allow_plaintext.unwrap_or(all.allow_plaintext);
-        all.datacenter = flags.datacenter.or(all.datacenter);
-        all.bridge = flags.bridge.unwrap_or(all.bridge);
-        all.bootstrap = flags.bootstrap.unwrap_or(all.bootstrap);
-        all.expect = flags.expect.unwrap_or(all.expect);
-        all.attributes.extend(flags.attributes);
+        all.node.name = flags.name.or(all.node.name);
+        all.node.bind = flags.bind.unwrap_or(all.node.bind);
+        all.node.advertise = flags.advertise.or(all.node.advertise);
+        all.node.transport = flags.transport.or(all.node.transport);
+        all.node.cluster = flags.cluster.or(all.node.cluster);
+        all.node.allow_plaintext = flags.allow_plaintext.unwrap_or(all.node.allow_plaintext);
+        all.node.datacenter = flags.datacenter.or(all.node.datacenter);
+        all.node.bridge = flags.bridge.unwrap_or(all.node.bridge);
+        all.node.bootstrap = flags.bootstrap.unwrap_or(all.node.bootstrap);
+        all.node.expect = flags.expect.unwrap_or(all.node.expect);
+        all.node.attributes.extend(flags.attributes);
         all.state_dir = flags.state.or(all.state_dir);
         all.in_memory = flags.in_memory.unwrap_or(all.in_memory);
         all.dev = flags.dev.unwrap_or(all.dev);
-        replace(&mut all.seeds, flags.seeds);
-        let ranges = flags.ranges.into_iter().map(Range).collect();
-        replace(&mut all.admit.ranges, ranges);
-        replace(&mut all.admit.names, flags.names);
-        all.encryption.key_file = flags.key_file.or(all.encryption.key_file);
-        if flags.encryption.is_some() && all.encryption.key_file.is_none() {
+        replace(&mut all.node.seeds, flags.seeds);
+        replace(&mut all.node.admit.ranges, flags.ranges);
+        replace(&mut all.node.admit.names, flags.names);
+        all.node.encryption.key_file = flags.key_file.or(all.node.encryption.key_file);
+        if flags.encryption.is_some() && all.node.encryption.key_file.is_none() {
             return Err(missing("--key-file <FILE>"));
         }
-        all.encryption.level = flags.encryption.or(all.encryption.level);
-        let accepts = &mut all.encryption.accept_key_changes;
+        all.node.encryption.level = flags.encryption.or(all.node.encryption.level);
+        let accepts = &mut all.node.encryption.accept_key_changes;
         *accepts = flags.accept_key_changes.unwrap_or(*accepts);
-        all.tls = flags.tls.over(all.tls);
+        flags.tls.apply(&mut all.node.tls);
         all.protocol.interval = flags.interval.or(all.protocol.interval);
         all.protocol.fanout = flags.fanout.or(all.protocol.fanout);
         all.protocol.leave_timeout = flags.leave_timeout.or(all.protocol.leave_timeout);

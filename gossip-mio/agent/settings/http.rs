@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
+use gossip_mio::gossip_core::config_file::value::{path, plain};
 use serde::{Deserialize, Serialize};
 
 use super::token::{self, TokenFile};
 use crate::base::failure::Failure;
 use crate::base::parse;
-use crate::base::text;
 
 const DEFAULT_MAX_STREAMS: u16 = 256;
 const DEFAULT_MAX_PERSISTENT: u16 = 512;
@@ -22,11 +22,13 @@ pub(crate) struct Http {
     /// Serve the read-only HTTP API, metrics, health probes and status page at this address, such
     /// as 127.0.0.1:7980
     #[arg(long = "http", env = "GOSSIP_HTTP", value_name = "IP:PORT", value_parser = parse::address)]
+    #[serde(deserialize_with = "plain")]
     listen: Option<SocketAddr>,
 
     /// Allow the HTTP address to be reachable from other hosts, which can then read all of the
     /// agent's data
     #[arg(long = "http-public", env = "GOSSIP_HTTP_PUBLIC", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
+    #[serde(deserialize_with = "plain")]
     public: Option<bool>,
 
     /// Require the bearer token in this file for HTTP requests, except /livez and /readyz. The
@@ -36,17 +38,19 @@ pub(crate) struct Http {
         env = "GOSSIP_HTTP_TOKEN_FILE",
         value_name = "FILE"
     )]
-    #[serde(serialize_with = "text::serialize_path")]
+    #[serde(with = "path")]
     token_file: Option<PathBuf>,
 
     /// Serve at most this many event streams and watches on the control socket, and as many over
     /// TCP. Further ones get status 503
     #[arg(long = "http-max-streams", env = "GOSSIP_HTTP_MAX_STREAMS", value_name = "N", value_parser = parse::members)]
+    #[serde(deserialize_with = "plain")]
     max_streams: Option<u16>,
 
     /// Keep at most this many connections open between requests on the control socket, and as many
     /// over TCP. Further ones close after their response
     #[arg(long = "http-max-persistent", env = "GOSSIP_HTTP_MAX_PERSISTENT", value_name = "N", value_parser = parse::members)]
+    #[serde(deserialize_with = "plain")]
     max_persistent: Option<u16>,
 }
 

@@ -1,7 +1,8 @@
 //! The agent's configuration. Flags override variables, which override the config files, which
 //! override the preset.
 //!
-//! [`Settings`] holds all of it, in the structure of the file. [`flags`] applies the flags.
+//! [`Settings`] holds all of it, in the structure of the file: the library's [`ConfigFile`] and the
+//! agent's own keys. [`flags`] applies the flags.
 
 mod address;
 mod catalog;
@@ -12,6 +13,7 @@ pub(crate) mod group;
 mod host;
 pub(crate) mod http;
 mod protection;
+mod read;
 pub(crate) mod ready;
 pub(crate) mod rule;
 mod sources;
@@ -22,31 +24,26 @@ mod trial;
 mod warnings;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::Path;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-use gossip_mio::gossip_core::{
-    self, AddressRange, Encryption, Key, Name, Preset, ProtocolTable, Value,
-};
-use gossip_mio::{Config, Store, StreamLimits, TransportKind};
+use gossip_mio::gossip_core::config_file::value::{choice, path, plain, table};
+use gossip_mio::gossip_core::config_file::{ConfigFile, Incomplete, ProtocolTable};
+use gossip_mio::gossip_core::{self, Encryption, Key, Name, Preset, Value};
+use gossip_mio::{Config, SpawnError, Store, TlsError, TransportKind};
 use serde::{Deserialize, Serialize};
 use toml::Table;
 
 use crate::base::failure::Failure;
-use crate::base::parse;
-use crate::base::text;
 use crate::output::log::Level;
 use crate::output::report::Format;
 use crate::storage::keys::{Consent, KeyFile};
 use crate::storage::roster::Roster;
 use crate::storage::store;
-use address::Advertise;
 use http::Http;
 use ready::Ready;
 use rule::Rule;
-use tls::TlsSettings;
 
 pub(crate) use catalog::tuning_key;
 pub(crate) use flags::Flags;
@@ -56,42 +53,28 @@ pub(crate) use sources::Sources;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Settings {
-    preset: Preset,
-    name: Option<Name>,
-    #[serde(deserialize_with = "address::bind")]
-    bind: SocketAddr,
-    advertise: Option<Advertise>,
-    /// `None` if it is not set, and [`Settings::transport`] decides.
-    transport: Option<TransportKind>,
-    #[serde(deserialize_with = "gossip_core::deserialize_size")]
-    receive_buffer: usize,
-    udp_offload: bool,
-    /// `None` if it is not set. An empty name is a choice.
-    cluster: Option<String>,
-    allow_unnamed_cluster: bool,
-    allow_plaintext: bool,
-    datacenter: Option<Name>,
-    bridge: bool,
-    seeds: Vec<String>,
-    bootstrap: bool,
-    expect: u16,
-    attributes: BTreeMap<Key, Value>,
+    /// The keys that describe the node. [`Settings::from_table`] reads them separately, because
+    /// `flatten` would hide their names from errors.
+    #[serde(flatten, skip_deserializing)]
+    node: ConfigFile,
     /// The directory for persistent state.
-    #[serde(serialize_with = "text::serialize_path")]
+    #[serde(with = "path")]
     state_dir: Option<PathBuf>,
+    #[serde(deserialize_with = "plain")]
     in_memory: bool,
+    #[serde(deserialize_with = "plain")]
     dev: bool,
-    admit: Admit,
-    encryption: Keys,
-    tls: TlsSettings,
-    streams: StreamLimits,
+    #[serde(deserialize_with = "table")]
     pub(crate) control: Control,
+    #[serde(deserialize_with = "table")]
     pub(crate) http: Http,
     /// Additional readiness conditions.
+    #[serde(deserialize_with = "table")]
     pub(crate) ready: Ready,
+    #[serde(deserialize_with = "table")]
     log: Log,
-    // An empty table, so that the file's preset applies if the section is missing.
-    #[serde(default)]
+    /// Replaces `node.protocol`, with the value of every key: `config print` and reloads need them.
+    #[serde(skip_deserializing)]
     protocol: ProtocolTable,
     /// The event handlers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -106,56 +89,16 @@ pub(crate) struct Settings {
     empty_source: Option<PathBuf>,
 }
 
-/// The nodes that are admitted to the cluster.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct Admit {
-    ranges: Vec<Range>,
-    names: Vec<Name>,
-}
-
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-struct Range(AddressRange);
-
-impl TryFrom<String> for Range {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        parse::range(&text).map(Self)
-    }
-}
-
-impl From<Range> for String {
-    fn from(range: Range) -> Self {
-        range.0.to_string()
-    }
-}
-
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct Keys {
-    #[serde(serialize_with = "text::serialize_path")]
-    key_file: Option<PathBuf>,
-    /// `None` if it is not set.
-    level: Option<Encryption>,
-    accept_key_changes: bool,
-}
-
-impl Keys {
-    fn level(&self) -> Encryption {
-        self.level.unwrap_or(Encryption::Require)
-    }
-}
-
 /// The control socket.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Control {
+    #[serde(deserialize_with = "plain")]
     pub(crate) enabled: bool,
-    #[serde(serialize_with = "text::serialize_path")]
+    #[serde(with = "path")]
     pub(crate) socket: Option<PathBuf>,
     /// A Unix group whose members may also use the socket.
+    #[serde(deserialize_with = "plain")]
     pub(crate) group: Option<String>,
 }
 
@@ -172,9 +115,12 @@ impl Default for Control {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Log {
+    #[serde(deserialize_with = "choice")]
     format: Format,
+    #[serde(deserialize_with = "choice")]
     level: Level,
     /// `None` if it is not set, and [`Settings::redacts_log`] decides.
+    #[serde(deserialize_with = "plain")]
     redact: Option<bool>,
 }
 
@@ -211,41 +157,16 @@ fn defaults_of(preset: Preset) -> gossip_core::Config {
 
 impl Default for Settings {
     fn default() -> Self {
-        let preset = Preset::default();
-        let config = defaults_of(preset);
-        let adapter = Config::new(
-            "",
-            SocketAddr::from(([127, 0, 0, 1], address::DEFAULT_PORT)),
-        );
         Self {
-            preset,
-            name: None,
-            bind: adapter.bind,
-            advertise: None,
-            transport: None,
-            receive_buffer: adapter.receive_buffer,
-            udp_offload: adapter.udp_offload,
-            cluster: None,
-            allow_unnamed_cluster: adapter.allow_unnamed_cluster,
-            allow_plaintext: adapter.allow_plaintext,
-            datacenter: None,
-            bridge: config.bridge,
-            seeds: Vec::new(),
-            bootstrap: config.bootstrap,
-            expect: config.expect,
-            attributes: BTreeMap::new(),
+            node: ConfigFile::default(),
             state_dir: None,
             in_memory: false,
             dev: false,
-            admit: Admit::default(),
-            encryption: Keys::default(),
-            tls: TlsSettings::default(),
-            streams: adapter.streams,
             control: Control::default(),
             http: Http::default(),
             ready: Ready::default(),
             log: Log::default(),
-            protocol: ProtocolTable::of(&config),
+            protocol: ProtocolTable::of(&defaults_of(Preset::default())),
             on: Vec::new(),
             notes: Vec::new(),
             is_named_after_host: false,
@@ -257,25 +178,21 @@ impl Default for Settings {
 impl Settings {
     /// The preset with the `[protocol]` section applied.
     fn tuned_preset(&self) -> gossip_core::Config {
-        let mut config = defaults_of(self.preset);
+        let mut config = defaults_of(self.node.preset);
         self.protocol.apply(&mut config);
         config
     }
 
-    /// The transport in effect.
-    fn transport(&self) -> TransportKind {
-        self.transport.unwrap_or(match self.tls.is_on() {
-            true => TransportKind::Tcp,
-            false => TransportKind::default(),
-        })
+    fn encryption_level(&self) -> Encryption {
+        self.node.encryption.level.unwrap_or_default()
     }
 
     /// The settings with implied values spelled out, for printing and comparing them.
     pub(crate) fn effective(&self) -> Self {
         let mut settings = self.clone();
-        settings.transport = Some(self.transport());
-        settings.encryption.level = Some(self.encryption.level());
-        settings.cluster.get_or_insert_default();
+        settings.node.transport = Some(self.node.transport());
+        settings.node.encryption.level = Some(self.encryption_level());
+        settings.node.cluster.get_or_insert_default();
         settings.log.redact = Some(self.redacts_log());
         settings
     }
@@ -283,16 +200,16 @@ impl Settings {
     /// Checks the stream limits, and that the HTTP listener leaves the node's TCP port free.
     pub(crate) fn check_transport(&self) -> Result<(), Failure> {
         let invalid = |message| Failure::Usage(format!("invalid [streams]: {message}"));
-        self.streams.validate().map_err(invalid)?;
-        if self.transport() != TransportKind::Udp {
-            self.http.check_apart_from(self.bind)?;
+        self.node.streams.validate().map_err(invalid)?;
+        if self.node.transport() != TransportKind::Udp {
+            self.http.check_apart_from(self.node.bind)?;
         }
         Ok(())
     }
 
     /// The node's name. [`Flags::settings`] always sets one.
     pub(crate) fn name(&self) -> Result<&Name, Failure> {
-        self.name.as_ref().ok_or_else(|| {
+        self.node.name.as_ref().ok_or_else(|| {
             let sentence =
                 "the agent has no name: pass --name, or set name = \"…\" in the config file";
             Failure::Usage(sentence.to_owned())
@@ -317,15 +234,15 @@ impl Settings {
     }
 
     pub(crate) fn attributes(&self) -> &BTreeMap<Key, Value> {
-        &self.attributes
+        &self.node.attributes
     }
 
     pub(crate) fn seeds(&self) -> &[String] {
-        &self.seeds
+        &self.node.seeds
     }
 
     pub(crate) fn key_file(&self) -> Option<&Path> {
-        self.encryption.key_file.as_deref()
+        self.node.encryption.key_file.as_deref()
     }
 
     /// The path of the store, if a state directory is set.
@@ -354,41 +271,29 @@ impl Settings {
 
     /// Builds the node's configuration, and reads the key file if there is one.
     pub(crate) fn config(&self) -> Result<(Config, Option<KeyFile>), Failure> {
-        let mut config = Config::new(self.name()?.as_str(), self.bind);
-        if let Some(advertise) = &self.advertise {
-            advertise.apply(&mut config);
+        self.name()?;
+        let mut node = self.node.clone();
+        node.protocol = self.protocol.clone();
+        let mut config = node.into_config().map_err(|missing| {
+            Failure::Usage(match missing {
+                Incomplete::Tls(key) => format!(
+                    "TLS needs a CA, a certificate and a key: add --tls-{key} FILE, or {key} under [tls]"
+                ),
+                other => other.to_string(),
+            })
+        })?;
+        if config.tls.is_some() && config.transport != TransportKind::Tcp {
+            return Err(SpawnError::from(TlsError::NeedsTcp).into());
         }
-        config.seeds.clone_from(&self.seeds);
-        config.transport = self.transport();
-        config.streams = self.streams;
-        config.receive_buffer = self.receive_buffer;
-        config.udp_offload = self.udp_offload;
-        config.tls = self.tls.files(self.transport())?;
-        config.allow_plaintext = self.allow_plaintext;
-        config.allow_unnamed_cluster =
-            self.allow_unnamed_cluster || self.cluster.as_deref() == Some("");
-        config.node = self.tuned_preset();
-        let node = &mut config.node;
-        node.cluster = self.cluster.clone().unwrap_or_default();
-        node.datacenter.clone_from(&self.datacenter);
-        node.bridge = self.bridge;
-        node.bootstrap = self.bootstrap;
-        node.expect = self.expect;
-        node.encryption = self.encryption.level();
-        for range in &self.admit.ranges {
-            node.admit.allow_range(range.0);
-        }
-        for name in &self.admit.names {
-            node.admit.allow_name(name);
-        }
-        let attributes = self.attributes.iter();
-        node.attributes = attributes.map(|(k, v)| (k.clone(), v.clone())).collect();
-        let key_file = self.encryption.key_file.as_deref().map(KeyFile::read);
+        let key_file = self.node.encryption.key_file.as_deref().map(KeyFile::read);
         let key_file = key_file.transpose().map_err(Failure::Usage)?;
-        let consent = Consent::new(self.encryption.accept_key_changes, node.encryption);
+        let consent = Consent::new(
+            self.node.encryption.accept_key_changes,
+            self.encryption_level(),
+        );
         let key_file = key_file.map(|file| file.with_consent(consent));
         if let Some(file) = &key_file {
-            node.keys = file.keyring().keys().to_vec();
+            config.node.keys = file.keyring().keys().to_vec();
         }
         Ok((config, key_file))
     }

@@ -1,5 +1,7 @@
 //! The settings that protect a cluster. An agent that was asked for one never runs without it.
 
+use gossip_mio::gossip_core::config_file::ConfigFile;
+
 use super::{Settings, Sources};
 use crate::base::failure::Failure;
 use crate::base::variables;
@@ -45,7 +47,7 @@ pub(super) fn is_mandatory(key: &str) -> bool {
 /// A level alone is only a warning, because nothing then suggests that a key is missing.
 pub(super) fn check_empty_sources(sources: &Sources, settings: &Settings) -> Result<(), Failure> {
     match (sources.empty.first(), Protection::Encryption.risk(settings)) {
-        (Some(path), Some(risk)) if settings.encryption.level.is_some() => {
+        (Some(path), Some(risk)) if settings.node.encryption.level.is_some() => {
             Err(Failure::Usage(format!(
                 "{risk} because no key is set and {} has no settings: check that it is mounted, or remove level under [encryption]",
                 path.display()
@@ -99,12 +101,12 @@ impl Protection {
 
     /// The consequence of running with these settings, if they lack the protection.
     pub(super) fn risk(self, settings: &Settings) -> Option<&'static str> {
-        let Settings {
+        let ConfigFile {
             encryption,
             tls,
             admit,
             ..
-        } = settings;
+        } = &settings.node;
         match self {
             Self::Encryption => (encryption.key_file.is_none() && !tls.is_on())
                 .then_some("traffic would not be encrypted"),

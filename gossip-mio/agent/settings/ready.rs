@@ -1,5 +1,6 @@
 //! The `[ready]` section of the config file.
 
+use gossip_mio::gossip_core::config_file::value::plain;
 use serde::{Deserialize, Serialize};
 
 /// Additional readiness conditions: the `[ready]` section of the config file. By default, other
@@ -8,7 +9,9 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Ready {
     /// The minimum number of members up, including this agent.
+    #[serde(deserialize_with = "plain")]
     pub(crate) members: u16,
     /// Whether the agent is not ready while all other members are unreachable.
+    #[serde(deserialize_with = "plain")]
     pub(crate) not_isolated: bool,
 }

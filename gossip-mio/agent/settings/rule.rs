@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use gossip_mio::gossip_core::config_file::value::{list, plain, table};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use wildmatch::WildMatch;
@@ -177,20 +178,24 @@ pub(crate) fn field_text(value: &Value) -> Cow<'_, str> {
 
 /// A rule as it is written in the file.
 #[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "an [[on]] section")]
 struct Section {
     #[serde(skip_serializing_if = "Option::is_none")]
     event: Option<EventNames>,
     #[serde(skip_serializing_if = "Option::is_none")]
     query: Option<Pattern>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "plain")]
     watch: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     members: Option<members::Alive>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "list")]
     with_attributes: Vec<Pattern>,
     #[serde(rename = "where", default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(deserialize_with = "table")]
     filter: BTreeMap<String, Pattern>,
+    #[serde(deserialize_with = "list")]
     run: Program,
     #[serde(skip_serializing_if = "Option::is_none")]
     timeout: Option<Timeout>,

@@ -8,7 +8,7 @@ use std::{fs, io};
 use toml::{Table, Value};
 use zeroize::Zeroizing;
 
-use super::file::{File, comment_out, sentence};
+use super::file::{File, comment_out};
 use super::{Settings, protection};
 use crate::base::failure::Failure;
 use crate::base::{parse, text};
@@ -153,9 +153,7 @@ impl Sources {
 
     /// The settings of the files alone.
     pub(crate) fn settings(&self) -> Result<Settings, String> {
-        let settings = self.table.clone().try_into::<Settings>();
-        let mut settings = settings.map_err(|error| sentence(error.message()))?;
-        settings.fill_protocol();
+        let mut settings = Settings::from_table(&self.table).map_err(|error| error.sentence)?;
         settings.notes.clone_from(&self.warnings);
         Ok(settings)
     }

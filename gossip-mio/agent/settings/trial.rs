@@ -6,8 +6,8 @@ use std::time::SystemTime;
 
 use gossip_mio::SpawnError;
 use gossip_mio::gossip_core::Name;
+use gossip_mio::gossip_core::config_file::TlsTable;
 
-use super::tls::TlsSettings;
 use super::warnings::PATH_KEYS;
 use super::{Settings, address};
 use crate::base::failure::Failure;
@@ -17,15 +17,15 @@ impl Settings {
     /// The settings with a placeholder for a missing name, which each host supplies.
     pub(super) fn named(&self) -> Self {
         let mut settings = self.clone();
-        settings.name = settings.name.or(Name::new("node").ok());
+        settings.node.name = settings.node.name.or(Name::new("node").ok());
         settings
     }
 
     /// Builds a node from the settings without reading any file.
     fn try_node(&self) -> Result<(), SpawnError> {
         let mut settings = self.named();
-        settings.encryption.key_file = None;
-        settings.tls = TlsSettings::default();
+        settings.node.encryption.key_file = None;
+        settings.node.tls = TlsTable::default();
         // Only a missing name, the key file and TLS can fail here.
         let Ok((config, _)) = settings.config() else {
             return Ok(());
@@ -42,7 +42,7 @@ impl Settings {
         if origins.is_empty() {
             return Ok(());
         }
-        let (key, message) = match (self.streams.validate(), self.try_node()) {
+        let (key, message) = match (self.node.streams.validate(), self.try_node()) {
             (Err(message), _) => {
                 let is_named = |key: &&String| {
                     let name = key.strip_prefix("streams.");

@@ -39,9 +39,11 @@ impl Settings {
     pub(crate) fn public_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.encryption_warning());
         warnings.extend(self.key_change_warning());
-        let from_host = self.name.as_ref().filter(|_| self.is_named_after_host);
+        let from_host = self.node.name.as_ref().filter(|_| self.is_named_after_host);
         warnings.extend(from_host.and_then(host::warning));
-        if self.tls.has_only_a_name() {
+        let tls = &self.node.tls;
+        // As when the node's name follows an empty `[tls]` section.
+        if tls.name.is_some() && tls.ca.is_none() && tls.cert.is_none() && tls.key.is_none() {
             warnings.push(
                 "name under [tls] is the certificates' DNS name: to name the node, move it above the first [section]".to_owned(),
             );
@@ -51,7 +53,7 @@ impl Settings {
                 warnings.extend(text_warning(&key, &text));
             }
         }
-        for (key, value) in &self.attributes {
+        for (key, value) in &self.node.attributes {
             warnings.extend(text_warning("the attribute key", key.as_str()));
             // Unusual values are assumed to be intentional, except in variables.
             let value = String::from_utf8_lossy(value.as_bytes());
@@ -71,7 +73,7 @@ impl Settings {
     /// only, because `config check` often runs on a copy of the files.
     pub(crate) fn access_warnings(&self) -> Vec<String> {
         let secrets = [
-            ("the TLS key", self.tls.key()),
+            ("the TLS key", self.node.tls.key.as_deref()),
             ("the token file", self.http.token_file()),
         ];
         let secrets = secrets.into_iter();
@@ -81,18 +83,19 @@ impl Settings {
     }
 
     fn encryption_warning(&self) -> Option<String> {
-        if self.encryption.key_file.is_some() || self.tls.is_on() {
+        if self.node.encryption.key_file.is_some() || self.node.tls.is_on() {
             return None;
         }
-        let level = serde_json::to_string(&self.encryption.level?).ok()?;
+        let level = serde_json::to_string(&self.node.encryption.level?).ok()?;
         Some(format!(
             "traffic is NOT ENCRYPTED: level = {level} has no effect without a key file; set key_file under [encryption], or remove level"
         ))
     }
 
     fn key_change_warning(&self) -> Option<String> {
-        let keys = &self.encryption;
-        let is_protected = keys.key_file.is_some() && keys.level() == Encryption::Require;
+        let keys = &self.node.encryption;
+        let is_protected =
+            keys.key_file.is_some() && self.encryption_level() == Encryption::Require;
         (keys.accept_key_changes && !is_protected).then(|| {
             "accept_key_changes has no effect: it needs a key file and the encryption level require"
                 .to_owned()

@@ -8,6 +8,11 @@
 ///
 /// A batch is compressed only if its writer, its sender and its receiver all take part.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 #[non_exhaustive]
 pub enum Compression {
     /// [`Plaintext`](Self::Plaintext) on an adapter's built-in transports. [`Off`](Self::Off) on a

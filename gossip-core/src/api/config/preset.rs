@@ -8,6 +8,11 @@ use super::Config;
 ///
 /// Every preset but [`Local`](Self::Local) tolerates a pause of 4 s.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 #[non_exhaustive]
 pub enum Preset {
     /// The defaults, for nodes in one datacenter or region.

@@ -1,21 +1,23 @@
-//! Configuration through serde: the core's `Config`, the adapters' and the agent's `[protocol]`.
+//! The file form of the configuration. The agent uses it too, and adds its own sections.
 //!
-//! The traits are implemented by hand, because defaults depend on `preset`, which may come last, and
-//! because an error names its setting and a valid value in every format.
+//! Every table is a derived struct. `value` reads their fields, and `units` parses durations and
+//! sizes.
 
 #[cfg(feature = "std")]
-mod adapter;
-mod form;
+mod file;
 mod node;
-mod raw;
-mod table;
+#[cfg_attr(not(feature = "encryption"), path = "no_secrets.rs")]
+mod secrets;
+#[cfg(feature = "std")]
+mod sections;
 #[cfg(test)]
 mod tests;
-#[cfg(feature = "std")]
-mod transport;
 mod units;
+pub mod value;
 
-pub use node::ProtocolTable;
 #[cfg(feature = "std")]
-pub use transport::deserialize_size;
+pub use file::{ConfigFile, Incomplete};
+pub use node::{AdmitTable, ProtocolTable};
+#[cfg(feature = "std")]
+pub use sections::{Advertise, DEFAULT_PORT, EncryptionTable, TlsTable};
 pub use units::parse_duration;

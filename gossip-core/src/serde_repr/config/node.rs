@@ -1,36 +1,37 @@
 //! The fields of the core's [`Config`].
 
+use alloc::collections::BTreeMap;
 use alloc::string::String;
-use alloc::vec;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use serde::de::{Deserialize, Deserializer, Error};
-use serde::ser::{Serialize, Serializer};
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-#[cfg(feature = "encryption")]
-use super::form::Secrets;
-use super::form::{Form, List, Plain, Size, Timeout, unknown};
-use super::table::{Fields, Table, read_table, read_value, write_table};
+use super::secrets::{self, Keys, Level};
+use super::value::{
+    choice, duration, list, name, plain, some_choice, some_size, table, table_like, timeout,
+    with_key, write_duration, write_timeout,
+};
 use crate::api::config::preset::Preset;
-use crate::api::config::{Admission, Config, Dissemination, Mode, PhiModel};
+use crate::api::config::{AddressRange, Admission, Config, Dissemination, Mode, PhiModel};
 use crate::base::identity::Name;
 use crate::base::key_value::{Key, Value};
 
-/// Generates the code that handles each field from one list of `name: Type as Form`.
-macro_rules! settings {
-    (
-        general { $($general:ident: $general_type:ty as $general_form:ty,)* }
-        protocol { $($(#[cfg($when:meta)])? $field:ident: $type:ty as $form:ty,)* }
-    ) => {
+/// Declares the tuning fields once, for the `protocol` table and for the flat form of [`Config`].
+/// `#[serde(flatten)]` would hide their keys from error messages.
+macro_rules! tuning_fields {
+    ($($(#[cfg($when:meta)])? $field:ident: $type:ty as $read:literal $(and $write:literal)?,)*) => {
         /// The `protocol` table: overrides of the tuning fields of [`Config`].
-        #[derive(Clone, Debug, Default)]
+        #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+        #[serde(default, deny_unknown_fields)]
         #[non_exhaustive]
         pub struct ProtocolTable {
             $(
                 #[doc = concat!("Overrides [`Config::", stringify!($field), "`].")]
                 $(#[cfg($when)])?
+                #[serde(deserialize_with = $read $(, serialize_with = $write)?)]
                 pub $field: Option<$type>,
             )*
         }
@@ -47,191 +48,132 @@ macro_rules! settings {
                     config.$field = self.$field.unwrap_or(config.$field);
                 })*
             }
-
-            pub(super) fn fields(&self) -> Fields {
-                let fields = [$(
-                    $(#[cfg($when)])?
-                    self.$field.map(|value| (stringify!($field), <$form>::write(&value))),
-                )*];
-                fields.into_iter().flatten().collect()
-            }
         }
 
-        impl Table for ProtocolTable {
-            fn keys() -> &'static [&'static str] {
-                &[$($(#[cfg($when)])? stringify!($field),)*]
-            }
+        /// The form of [`Config`], whose keys are its field names.
+        #[derive(Default, Serialize, Deserialize)]
+        #[serde(default, deny_unknown_fields, expecting = "a table of settings")]
+        struct Fields {
+            #[serde(deserialize_with = "choice", skip_serializing)]
+            preset: Preset,
+            #[serde(deserialize_with = "plain")]
+            cluster: String,
+            #[serde(deserialize_with = "name")]
+            datacenter: Option<Name>,
+            #[serde(deserialize_with = "plain")]
+            bridge: bool,
+            #[serde(deserialize_with = "plain")]
+            seeds: Vec<SocketAddr>,
+            #[serde(deserialize_with = "plain")]
+            seeds_to_come: bool,
+            #[serde(deserialize_with = "plain")]
+            bootstrap: bool,
+            #[serde(deserialize_with = "plain")]
+            expect: u16,
+            #[serde(deserialize_with = "table")]
+            attributes: BTreeMap<Key, Value>,
+            admit: Admission,
+            #[serde(skip_serializing_if = "Keys::is_empty")]
+            keys: Keys,
+            #[serde(deserialize_with = "secrets::level", skip_serializing_if = "Option::is_none")]
+            encryption: Option<Level>,
+            $(
+                $(#[cfg($when)])?
+                #[serde(deserialize_with = $read $(, serialize_with = $write)?)]
+                $field: Option<$type>,
+            )*
+        }
 
-            fn read<'de, D: Deserializer<'de>>(&mut self, key: &str, from: D) -> Result<(), D::Error> {
-                let defaults = Config::lan();
-                match key {
-                    $($(#[cfg($when)])? stringify!($field) => {
-                        read_value::<$form, _, _>(&mut self.$field, key, Some(&defaults.$field), from)
-                    })*
-                    _ => Err(D::Error::custom(unknown("field", key, Self::keys()))),
+        impl Fields {
+            fn of(config: &Config) -> Self {
+                let (keys, encryption) = secrets::of(config);
+                Self {
+                    preset: Preset::default(),
+                    cluster: config.cluster.clone(),
+                    datacenter: config.datacenter.clone(),
+                    bridge: config.bridge,
+                    seeds: config.seeds.clone(),
+                    seeds_to_come: config.seeds_to_come,
+                    bootstrap: config.bootstrap,
+                    expect: config.expect,
+                    attributes: config.attributes.iter().cloned().collect(),
+                    admit: config.admit.clone(),
+                    keys,
+                    encryption,
+                    $($(#[cfg($when)])? $field: Some(config.$field),)*
                 }
             }
-        }
 
-        /// The settings of a [`Config`] that a source has provided.
-        #[derive(Default)]
-        pub(super) struct NodeTable {
-            preset: Option<Preset>,
-            $($general: Option<$general_type>,)*
-            #[cfg(feature = "encryption")]
-            keys: Option<Vec<crate::SecretKey>>,
-            #[cfg(feature = "encryption")]
-            encryption: Option<crate::Encryption>,
-            pub(super) protocol: ProtocolTable,
-        }
-
-        /// Includes the encryption keys in every build, so that `#[serde(flatten)]` cannot skip
-        /// them silently.
-        pub(super) const NODE_KEYS: &[&str] = &[
-            "preset",
-            $(stringify!($general),)*
-            "keys",
-            "encryption",
-            $($(#[cfg($when)])? stringify!($field),)*
-        ];
-
-        impl Table for NodeTable {
-            fn keys() -> &'static [&'static str] {
-                NODE_KEYS
-            }
-
-            fn read<'de, D: Deserializer<'de>>(&mut self, key: &str, from: D) -> Result<(), D::Error> {
-                match key {
-                    "preset" => read_value::<Plain, _, _>(&mut self.preset, key, None, from),
-                    $(stringify!($general) => {
-                        read_value::<$general_form, _, _>(&mut self.$general, key, None, from)
-                    })*
-                    #[cfg(feature = "encryption")]
-                    "keys" => read_value::<Secrets, _, _>(&mut self.keys, key, None, from),
-                    #[cfg(feature = "encryption")]
-                    "encryption" => read_value::<Plain, _, _>(&mut self.encryption, key, None, from),
-                    #[cfg(not(feature = "encryption"))]
-                    "keys" | "encryption" => Err(D::Error::custom(format_args!(
-                        "{key} is set, but this build cannot encrypt: enable the `encryption` feature"
-                    ))),
-                    _ => self.protocol.read(key, from),
-                }
-            }
-        }
-
-        impl NodeTable {
-            pub(super) fn into_config<E: Error>(self) -> Result<Config, E> {
-                #[cfg(feature = "encryption")]
-                if self.encryption == Some(crate::Encryption::Require) && self.keys.is_none() {
-                    return Err(E::custom(
-                        "encryption is required, but there are no keys: set `keys`, or omit `encryption`",
-                    ));
-                }
-                let preset = self.preset.unwrap_or_default().config();
-                // If a field is missing here, add it to the list in the call of `settings!`.
+            fn into_config(self) -> Config {
+                let preset = self.preset.config();
+                // If a field is missing here, add it to the call of `tuning_fields!`.
                 let mut config = Config {
-                    $($general: self.$general.unwrap_or(preset.$general),)*
+                    cluster: self.cluster,
+                    datacenter: self.datacenter,
+                    bridge: self.bridge,
+                    seeds: self.seeds,
+                    seeds_to_come: self.seeds_to_come,
+                    bootstrap: self.bootstrap,
+                    expect: self.expect,
+                    attributes: self.attributes.into_iter().collect(),
+                    admit: self.admit,
                     $($(#[cfg($when)])? $field: preset.$field,)*
                     #[cfg(feature = "queries")]
                     answer_diagnostics: preset.answer_diagnostics,
                     #[cfg(feature = "encryption")]
-                    keys: self.keys.unwrap_or(preset.keys),
+                    keys: self.keys.0,
                     #[cfg(feature = "encryption")]
-                    encryption: self.encryption.unwrap_or(preset.encryption),
+                    encryption: self.encryption.unwrap_or_default(),
                 };
-                self.protocol.apply(&mut config);
-                Ok(config)
+                let protocol = ProtocolTable { $($(#[cfg($when)])? $field: self.$field,)* };
+                protocol.apply(&mut config);
+                config
             }
-        }
-
-        /// The fields that are not in the `protocol` table.
-        pub(super) fn general_fields(config: &Config) -> Fields {
-            let general = vec![$((stringify!($general), <$general_form>::write(&config.$general)),)*];
-            general.into_iter().chain(encryption_fields(config)).collect()
         }
     };
 }
 
-settings! {
-    general {
-        cluster: String as Plain,
-        datacenter: Option<Name> as Plain,
-        bridge: bool as Plain,
-        seeds: Vec<SocketAddr> as List,
-        seeds_to_come: bool as Plain,
-        bootstrap: bool as Plain,
-        expect: u16 as Plain,
-        attributes: Vec<(Key, Value)> as Plain,
-        admit: Admission as Plain,
-    }
-    protocol {
-        interval: Duration as Plain,
-        fanout: u8 as Plain,
-        mode: Mode as Plain,
-        dissemination: Dissemination as Plain,
-        push_fanout: u8 as Plain,
-        push_trees: u8 as Plain,
-        max_push_delay: Duration as Plain,
-        #[cfg(feature = "compression")]
-        compression: crate::Compression as Plain,
-        bridges: u8 as Plain,
-        neighbours: u8 as Plain,
-        phi_model: PhiModel as Plain,
-        phi_suspect: f64 as Plain,
-        phi_convict: f64 as Plain,
-        window: u8 as Plain,
-        min_deviation: f64 as Plain,
-        acceptable_pause: f64 as Plain,
-        trust_refusals: bool as Plain,
-        max_clock_skew: Duration as Plain,
-        remove_after: Duration as Plain,
-        gc_grace: Duration as Plain,
-        forget_after: Duration as Plain,
-        max_tombstones: u32 as Plain,
-        broadcast_ttl: Duration as Plain,
-        broadcast_buffer: u32 as Size,
-        leave_timeout: Duration as Plain,
-        sync_timeout: Option<Duration> as Timeout,
-        max_map: u32 as Size,
-        max_key: u32 as Size,
-        max_value: u32 as Size,
-        max_member_state: u32 as Size,
-        max_state: u32 as Size,
-        max_members: u32 as Plain,
-        max_datagram: u16 as Size,
-        safe_datagram: u16 as Size,
-        large_datagrams: bool as Plain,
-        event_queue: u16 as Plain,
-        outbox: u16 as Plain,
-        #[cfg(feature = "coordinates")]
-        coordinates: bool as Plain,
-    }
-}
-
-/// Omits the defaults, so that a build without encryption can read a plaintext configuration.
-#[cfg(feature = "encryption")]
-fn encryption_fields(config: &Config) -> Fields {
-    let mode = ("encryption", Plain::write(&config.encryption));
-    if !config.keys.is_empty() {
-        vec![("keys", Secrets::write(&config.keys)), mode]
-    } else if config.encryption == crate::Encryption::default() {
-        Vec::new()
-    } else {
-        vec![mode]
-    }
-}
-
-#[cfg(not(feature = "encryption"))]
-fn encryption_fields(_: &Config) -> Fields {
-    Vec::new()
-}
-
-#[cfg(feature = "std")]
-impl NodeTable {
-    /// Whether the source has set `cluster` to the empty name, rather than omitted it.
-    pub(super) fn states_empty_cluster(&self) -> bool {
-        self.cluster.as_deref() == Some("")
-    }
+tuning_fields! {
+    interval: Duration as "duration" and "write_duration",
+    fanout: u8 as "plain",
+    mode: Mode as "some_choice",
+    dissemination: Dissemination as "some_choice",
+    push_fanout: u8 as "plain",
+    push_trees: u8 as "plain",
+    max_push_delay: Duration as "duration" and "write_duration",
+    #[cfg(feature = "compression")]
+    compression: crate::Compression as "some_choice",
+    bridges: u8 as "plain",
+    neighbours: u8 as "plain",
+    phi_model: PhiModel as "some_choice",
+    phi_suspect: f64 as "plain",
+    phi_convict: f64 as "plain",
+    window: u8 as "plain",
+    min_deviation: f64 as "plain",
+    acceptable_pause: f64 as "plain",
+    trust_refusals: bool as "plain",
+    max_clock_skew: Duration as "duration" and "write_duration",
+    remove_after: Duration as "duration" and "write_duration",
+    gc_grace: Duration as "duration" and "write_duration",
+    forget_after: Duration as "duration" and "write_duration",
+    max_tombstones: u32 as "plain",
+    broadcast_ttl: Duration as "duration" and "write_duration",
+    broadcast_buffer: u32 as "some_size",
+    leave_timeout: Duration as "duration" and "write_duration",
+    sync_timeout: Option<Duration> as "timeout" and "write_timeout",
+    max_map: u32 as "some_size",
+    max_key: u32 as "some_size",
+    max_value: u32 as "some_size",
+    max_member_state: u32 as "some_size",
+    max_state: u32 as "some_size",
+    max_members: u32 as "plain",
+    max_datagram: u16 as "some_size",
+    safe_datagram: u16 as "some_size",
+    large_datagrams: bool as "plain",
+    event_queue: u16 as "plain",
+    outbox: u16 as "plain",
+    #[cfg(feature = "coordinates")]
+    coordinates: bool as "plain",
 }
 
 impl ProtocolTable {
@@ -251,26 +193,74 @@ impl ProtocolTable {
     }
 }
 
-impl Serialize for ProtocolTable {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        write_table(self.fields(), to)
+/// The `admit` table. Unlike [`Admission`], it keeps the order of its lists.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct AdmitTable {
+    /// The admitted address ranges, or none to admit every address.
+    #[serde(deserialize_with = "list")]
+    pub ranges: Vec<AddressRange>,
+    /// The admitted names, or none to admit every name.
+    #[serde(deserialize_with = "list")]
+    pub names: Vec<Name>,
+}
+
+impl AdmitTable {
+    pub(super) fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        table_like(from, "ranges = [\"10.0.0.0/8\"], names = [\"node-1\"]")
+    }
+
+    pub(super) fn of(admit: &Admission) -> Self {
+        let mut names: Vec<Name> = admit.names().cloned().collect();
+        names.sort_unstable_by(|a, b| a.as_str().cmp(b.as_str()));
+        Self {
+            ranges: admit.ranges().to_vec(),
+            names,
+        }
+    }
+
+    pub(super) fn admission(&self) -> Admission {
+        let mut admit = Admission::everybody();
+        for range in &self.ranges {
+            admit.allow_range(*range);
+        }
+        for name in &self.names {
+            admit.allow_name(name);
+        }
+        admit
     }
 }
 
-impl<'de> Deserialize<'de> for ProtocolTable {
+impl Serialize for Admission {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        AdmitTable::of(self).serialize(to)
+    }
+}
+
+impl<'de> Deserialize<'de> for Admission {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let mut table = Self::default();
-        read_table(&mut table, from)?;
-        Ok(table)
+        AdmitTable::read(from).map(|table| table.admission())
+    }
+}
+
+impl Serialize for AddressRange {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for AddressRange {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let text: String = plain(from)?;
+        text.parse().map_err(D::Error::custom)
     }
 }
 
 /// Writes every field, with a placeholder instead of each secret key.
 impl Serialize for Config {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let mut fields = general_fields(self);
-        fields.extend(ProtocolTable::of(self).fields());
-        write_table(fields, to)
+        Fields::of(self).serialize(to)
     }
 }
 
@@ -291,8 +281,7 @@ impl Serialize for Config {
 ///   `forget_after` at least `gc_grace`.
 /// - Durations need a unit: `"500ms"`, `"1m 30s"`, `"10d"`. Sizes may have one: `1400`, `"10 kB"`,
 ///   `"64MiB"`.
-/// - Any value may be text, as in an environment variable: `"3"`, `"true"`,
-///   `"10.0.0.1:7946,10.0.0.2:7946"`, `"role=db,zone=a"`.
+/// - Other numbers and booleans have no quotes.
 /// - `attributes` is a table, and is read in key order. `admit` is a table with the lists `ranges`
 ///   and `names`.
 /// - `keys` is a list of keys of 64 hexadecimal digits. They are serialised as `"<redacted>"`,
@@ -303,8 +292,8 @@ impl Serialize for Config {
 ///   type. Ranges are checked when the node is created.
 impl<'de> Deserialize<'de> for Config {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let mut table = NodeTable::default();
-        read_table(&mut table, from)?;
-        table.into_config()
+        let fields: Fields = with_key(from)?;
+        secrets::check(&fields.keys, fields.encryption).map_err(D::Error::custom)?;
+        Ok(fields.into_config())
     }
 }

@@ -4,7 +4,6 @@ use alloc::vec;
 use core::time::Duration;
 
 use serde::Deserialize;
-use serde::de::value::{Error, MapDeserializer};
 use serde_json::{Value as Json, json};
 
 use super::units::{format_duration, parse_duration, parse_size};
@@ -17,11 +16,6 @@ fn read(json: Json) -> Config {
 fn refusal(json: Json) -> String {
     let error = serde_json::from_value::<Config>(json).unwrap_err();
     error.to_string()
-}
-
-/// Reads from a source that has only strings, as environment variables do.
-fn from_strings<'a, T: Deserialize<'a>>(entries: &[(&'a str, &'a str)]) -> Result<T, Error> {
-    T::deserialize(MapDeserializer::new(entries.iter().copied()))
 }
 
 fn attribute(key: &str, value: &[u8]) -> (Key, Value) {
@@ -99,68 +93,77 @@ fn an_error_names_the_setting_and_the_remedy() {
     for (input, expected) in [
         (
             json!({ "interval": 2000 }),
-            "invalid interval: found 2000, expected a duration with a unit (ms, s, m, h or d), like \"1s\"",
+            "interval: expected a duration with a unit (ms, s, m, h or d)",
         ),
-        (json!({ "fanout": 300 }), "in the valid range, like 3"),
-        (json!({ "max_datagram": "64KiB" }), "size, like 1400"),
-        (json!({ "fanuot": 3 }), "did you mean `fanout`?"),
-        (json!({ "interval_ms": 3 }), "did you mean `interval`?"),
-        (json!({ "x": 3 }), "expected one of `preset`, `cluster`"),
-        (json!({ "mode": "push-pull" }), "did you mean `push_pull`?"),
-        (json!({ "admit": { "name": [] } }), "did you mean `names`?"),
-        (json!({ "seeds": ["a"] }), "found \"a\", expected IP:PORT"),
+        (
+            json!({ "fanout": 300 }),
+            "fanout: expected a whole number from 0 to 255",
+        ),
+        (json!({ "fanout": "3" }), "without quotes"),
+        (
+            json!({ "max_datagram": "64KiB" }),
+            "max_datagram: expected a smaller size",
+        ),
+        (
+            json!({ "fanuot": 3 }),
+            "`fanuot`, expected one of `preset`, `cluster`",
+        ),
+        (json!({ "mode": "push-pull" }), "`push_pull`"),
+        (
+            json!({ "admit": { "name": [] } }),
+            "admit.name: unknown field",
+        ),
+        (
+            json!({ "seeds": ["a"] }),
+            "seeds[0]: expected a list of IP:PORT",
+        ),
         (
             json!({ "attributes": { "version": 1.10 } }),
-            "\"version\": found 1.1, expected text in quotes",
+            "attributes.version: expected a string in quotes",
         ),
     ] {
         let message = refusal(input);
         assert!(message.contains(expected), "{message}");
     }
-    let twice = from_strings::<Config>(&[("fanout", "3"), ("fanout", "4")]);
-    assert!(twice.unwrap_err().to_string().contains("set twice"));
+    let twice = serde_json::from_str::<Config>(r#"{ "fanout": 3, "fanout": 4 }"#);
+    assert!(
+        twice
+            .unwrap_err()
+            .to_string()
+            .contains("duplicate field `fanout`")
+    );
 }
 
 #[test]
-fn the_example_in_every_error_is_valid() {
-    let table = serde_json::to_value(super::ProtocolTable::of(&Config::lan())).unwrap();
+fn the_error_of_every_setting_starts_with_its_key() {
+    let table = serde_json::to_value(Config::lan()).unwrap();
     for key in table.as_object().unwrap().keys() {
-        let message = refusal(json!({ key: "?" }));
-        let example = match message.rsplit_once(", like ") {
-            Some((_, example)) => serde_json::from_str(example).unwrap(),
-            None => json!(message.rsplit('`').nth(1).unwrap()),
+        let wrong = match key.as_str() {
+            "cluster" | "datacenter" => json!(7),
+            _ => json!("?"),
         };
-        assert_eq!(read(json!({ key: example })).check(), Ok(()), "{message}");
+        let message = refusal(json!({ key: wrong }));
+        assert!(message.starts_with(&format!("{key}: ")), "{message}");
+        assert!(message.contains("expected "), "{message}");
     }
 }
 
 #[test]
-fn every_setting_can_be_text_even_when_flattened() {
+fn a_configuration_can_be_flattened() {
     #[derive(Deserialize)]
     struct Settings {
         own: String,
         #[serde(flatten)]
         gossip: Config,
     }
-    let settings: Settings = from_strings(&[
-        ("fanout", "5"),
-        ("own", "kept"),
-        ("phi_convict", "9.5"),
-        ("bridge", "TRUE"),
-        ("datacenter", ""),
-        ("max_state", "2048"),
-        ("seeds", "10.0.0.1:1, 10.0.0.2:1"),
-        ("attributes", "zone=a, role=db"),
-        ("admit", "ranges=10.0.0.0/8,names=a,names=b"),
-    ])
-    .unwrap();
-    let typed = read(json!({
-        "fanout": 5, "phi_convict": 9.5, "bridge": true, "max_state": 2048,
-        "seeds": ["10.0.0.1:1", "10.0.0.2:1"],
-        "attributes": { "role": "db", "zone": "a" },
-        "admit": { "ranges": ["10.0.0.0/8"], "names": ["a", "b"] },
-    }));
-    assert_eq!((settings.own.as_str(), settings.gossip), ("kept", typed));
+    let mut all = serde_json::to_value(customised()).unwrap();
+    let table = all.as_object_mut().unwrap();
+    table.insert("own".into(), json!("kept"));
+    let settings: Settings = serde_json::from_value(all).unwrap();
+    assert_eq!(
+        (settings.own.as_str(), settings.gossip),
+        ("kept", customised())
+    );
 }
 
 #[cfg(feature = "encryption")]
@@ -173,7 +176,7 @@ fn keys_are_read_but_never_written_or_lost() {
     let mut written = serde_json::to_value(&config).unwrap();
     assert_eq!(written.get("keys"), Some(&json!(["<redacted>"])));
     assert!(refusal(written.clone()).contains("the keys were redacted"));
-    *written.get_mut("keys").unwrap() = json!(key);
+    *written.get_mut("keys").unwrap() = json!([key]);
     assert_eq!(read(written), config);
 
     for keys in [
@@ -181,7 +184,8 @@ fn keys_are_read_but_never_written_or_lost() {
         json!(""),
         json!(null),
         json!([""]),
-        json!(key + "a"),
+        json!(key),
+        json!([key + "a"]),
     ] {
         let message = refusal(json!({ "keys": keys }));
         assert!(message.contains("64 hexadecimal digits"), "{message}");
@@ -200,12 +204,7 @@ fn required_encryption_needs_keys() {
 
 #[test]
 fn a_blank_admission_list_is_refused() {
-    for admit in [
-        json!(""),
-        json!(null),
-        json!({ "ranges": "" }),
-        json!("names="),
-    ] {
+    for admit in [json!(""), json!(null), json!({ "ranges": "" }), json!([])] {
         assert!(refusal(json!({ "admit": admit })).contains("admit"));
     }
 }
@@ -224,13 +223,16 @@ fn an_adapter_configuration_round_trips() {
     let read = serde_json::from_value::<adapter::Config>;
     let mut config = adapter::Config::new("a", "127.0.0.1:7946".parse().unwrap());
     assert_eq!(read(json!({ "name": "a" })).unwrap(), config);
-    let flat: adapter::Config = from_strings(&[("name", "a"), ("fanout", "5")]).unwrap();
-    assert_eq!(flat.node.fanout, 5);
     for (input, expected) in [
         (json!({}), "missing field `name`"),
-        (json!({ "name": "a", "tls": {} }), "missing field `ca`"),
-        (json!({ "name": "a", "transport": "quic" }), "\"auto\""),
-        (json!({ "fanout": 4, "protocol": { "fanout": 5 } }), "twice"),
+        (
+            json!({ "name": "a", "tls": { "name": "b" } }),
+            "missing field `ca`",
+        ),
+        (json!({ "name": "a", "transport": "quic" }), "`auto`"),
+        (json!({ "protocol": { "fanout": -1 } }), "protocol.fanout: "),
+        (json!({ "encryption": "accept" }), "level = "),
+        (json!({ "encryption": { "key_file": "k" } }), "in `keys`"),
     ] {
         assert!(read(input).unwrap_err().to_string().contains(expected));
     }
@@ -244,7 +246,6 @@ fn an_adapter_configuration_round_trips() {
     config.allow_plaintext = true;
     config.allow_unnamed_cluster = true;
     config.bind = "0.0.0.0:1".parse().unwrap();
-    config.advertise = Some("10.0.0.1:2".parse().unwrap());
     config.advertise_host = Some("eth0".into());
     config.seeds = vec!["seed.example:7946".into()];
     config.resolve_every = Duration::from_secs(5);
@@ -260,4 +261,32 @@ fn an_adapter_configuration_round_trips() {
     config.node.seeds.clear();
     config.seeds.insert(0, "[::1]:7946".into());
     assert_eq!(again, config);
+    config.advertise = Some("10.0.0.1:2".parse().unwrap());
+    let again = read(serde_json::to_value(&config).unwrap()).unwrap();
+    assert_eq!(again.advertise, config.advertise);
+}
+
+#[cfg(all(feature = "std", feature = "encryption"))]
+#[test]
+fn an_adapter_configuration_keeps_its_keys_secret() {
+    let read = serde_json::from_value::<crate::adapter::Config>;
+    let key = "ab".repeat(32);
+    let level = json!({ "level": "prefer" });
+    let config = read(json!({ "name": "a", "keys": [key], "encryption": level })).unwrap();
+    assert_eq!(config.node.keys, [crate::SecretKey::new([0xab; 32])]);
+    assert_eq!(config.node.encryption, crate::Encryption::Prefer);
+    for (input, expected) in [
+        (serde_json::to_value(&config).unwrap(), "were redacted"),
+        (json!({ "encryption": { "level": "require" } }), "no keys"),
+        (json!({ "keys": key }), "in brackets"),
+        (json!({ "encryption": key }), "encryption: "),
+        (
+            json!({ "encryption": { "level": key } }),
+            "encryption.level: ",
+        ),
+    ] {
+        let message = read(input).unwrap_err().to_string();
+        assert!(message.contains(expected), "{message}");
+        assert!(!message.contains("abab"), "{message}");
+    }
 }
