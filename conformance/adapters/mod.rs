@@ -340,7 +340,7 @@ fn handles_events_and_futures_can_cross_threads() {
     );
     #[cfg(feature = "store")]
     spawnable(node.0.flush(Duration::MAX));
-    assert!(format!("{:?}", node.0).starts_with("Handle("));
+    assert!(format!("{:?}", node.0).starts_with("Handle {"));
 }
 
 #[test]
