@@ -121,14 +121,14 @@ pub fn start(
         Some(store) => config.restore(local, random, wall, store.drain_records())?,
         None => config.node(local, random, wall)?,
     };
-    offers::remove_restored(&mut node);
-    let (clock, router) = (
+    let (clock, mut router) = (
         NodeClock {
             source: clock,
             origin,
         },
         Router::new(&random),
     );
+    offers::withdraw_restored(&mut node, &mut router);
     let host = Host::new(node, network, store.map(Arc::from), local, clock, router);
     let owner = Owner::new(host.clone());
     Ok((owner.clone(), EventStream::new(owner), Driver::new(host)))
@@ -141,6 +141,7 @@ impl Host {
     /// # Errors
     /// As [`Node::handle_command`], or [`CommandError::Stopped`].
     pub fn command(&self, command: Command) -> Result<(), CommandError> {
+        offers::check_command(&command)?;
         let is_answer = matches!(command, Command::Answer { .. });
         let mut state = self.lock();
         match command {

@@ -8,7 +8,9 @@ use conformance::service::Simulation;
 use conformance::sim::Durability;
 use conformance::testkit::{MILLI, SECOND};
 use futures_lite::StreamExt;
-use gossip_net::{Handle, MemberFilter, Placement, RequestError, SendError, Value, WriteError};
+use gossip_net::{
+    Handle, MemberFilter, Placement, RequestError, SendError, Targets, Value, WriteError,
+};
 
 /// Answers with its name, after a warm-up of three seconds.
 async fn serve(node: Handle) {
@@ -177,9 +179,16 @@ fn the_errors_of_a_handler_reach_its_caller() {
             let error = call(&mut cluster, "half", payload).unwrap_err();
             assert!(error.to_string().contains(reason) && !error.is_retry_safe());
         }
+        let plain = cluster.block_on(SECOND, node.request(to, "half", "3", SECOND));
+        assert_eq!(plain, Err(RequestError::Failed("3 is odd".into())));
+        let other = cluster.handle(1 - server);
+        let mut answers = other.query(Targets::All, "half", "3", SECOND).unwrap();
+        assert_eq!(cluster.block_on(2 * SECOND, answers.next()), None);
+        let outcome = answers.outcome().unwrap();
+        assert_eq!((outcome.answered, outcome.failed.len()), (0, 1));
         for counted in [
             r#""no_server"} 1"#,
-            r#""failed"} 3"#,
+            r#""failed"} 4"#,
             r#""invalid_answer"} 1"#,
         ] {
             assert!(node.prometheus().contains(counted), "{counted}");
@@ -193,6 +202,9 @@ fn invalid_topics_and_documents_are_refused_at_once() {
     let node = cluster.handle(0);
     let long = node.serve("t".repeat(120)).unwrap_err();
     assert!(matches!(long, WriteError::TopicTooLong { .. }));
+    assert!(node.set("gossip/serves/name", "1").is_err());
+    let _server = node.serve("name").unwrap();
+    assert!(node.unset("gossip/serves/name").is_err());
     assert!(matches!(
         call(&mut cluster, "", ""),
         Err(RequestError::Send(_))
@@ -200,6 +212,7 @@ fn invalid_topics_and_documents_are_refused_at_once() {
     let sent = node.send_json(node.id(), "numbers", &f64::NAN);
     assert!(matches!(sent, Err(SendError::Encode(_))));
     node.shutdown();
+    assert!(node.serve("name").is_err());
     assert!(matches!(
         call(&mut cluster, "any", ""),
         Err(RequestError::Send(_))

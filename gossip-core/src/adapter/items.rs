@@ -195,6 +195,8 @@ pub struct QueryOutcome {
     /// The targets that refused the query, and have not served it. They are overloaded, are leaving,
     /// or have no consumer for the topic.
     pub overloaded: Vec<NodeId>,
+    /// The targets whose handler has answered with an error, each with a [`RequestError::Failed`].
+    pub failed: Vec<(NodeId, RequestError)>,
 }
 
 /// The reason why a query, an answer or a direct message was not sent or not confirmed.

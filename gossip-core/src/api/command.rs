@@ -551,6 +551,9 @@ pub enum CommandError {
     /// The receipts of an imported counter are not those of an export.
     #[error("the receipts of this counter are damaged: export it again, or remove the field")]
     InvalidReceipts,
+    /// The attribute is one by which a handle offers a topic.
+    #[error("attributes that start with gossip/serves/ are reserved: use another key")]
+    ReservedAttribute,
     /// This node is leaving, has left, or has lost its name to another node.
     #[error("this node has left the cluster: start a new one")]
     Left,

@@ -8,7 +8,6 @@ use core::time::Duration;
 use std::sync::{Mutex, PoisonError};
 
 use super::current::Current;
-use super::reply::decode;
 use super::state::Host;
 use crate::adapter::items::{RequestError, SendError};
 use crate::adapter::placement::Placement;
@@ -51,8 +50,7 @@ impl Calls {
             let result = match self.owner(host, topic, key) {
                 Ok(owner) => {
                     let left = deadline - host.now();
-                    host.request_of_server(owner, topic, payload.clone(), left)
-                        .await
+                    host.try_request(owner, topic, payload.clone(), left).await
                 }
                 Err(error) => Err(error),
             };
@@ -88,22 +86,5 @@ impl Calls {
         let ring = host.watch_ring(Placement::serving(topic)).into_current();
         rings.insert(topic.into(), ring.clone());
         Ok(ring)
-    }
-}
-
-impl Host {
-    /// Sends a request, and reads the error of a [`Server`](super::Server) as one. Run it in
-    /// [`Host::counted_request`].
-    ///
-    /// # Errors
-    /// The reason why there is no answer.
-    pub async fn request_of_server(
-        &self,
-        to: NodeId,
-        topic: &str,
-        payload: Vec<u8>,
-        timeout: Duration,
-    ) -> Result<Value, RequestError> {
-        decode(self.try_request(to, topic, payload, timeout).await?)
     }
 }

@@ -201,7 +201,7 @@ impl Driver {
             state.faults.store = store.failure();
             Some(now + delay?)
         });
-        state.release_offers();
+        state.review_offers(now);
         state.wake_consumers();
         state.wake_replication_waits();
         state.waiters.wake(Interest::Change);

@@ -16,7 +16,7 @@ use crate::json::JsonError;
 /// The source of a `JsonWatch`.
 #[derive(Debug)]
 pub(super) struct JsonSource<T> {
-    waiter: Waiter,
+    pub(super) waiter: Waiter,
     /// `None` once an invalid key has been reported.
     key: Option<Result<Key, KeyError>>,
     /// The value that was last yielded, or `None` before the first item.
@@ -47,6 +47,11 @@ impl<T: DeserializeOwned> JsonSource<T> {
     ) -> Poll<Option<Result<Option<T>, JsonError>>> {
         let Some(Ok(key)) = &self.key else {
             let error = self.key.take().and_then(Result::err);
+            if let Some(error) = &error {
+                let mut state = self.waiter.lock();
+                let now = state.now();
+                log_limited!(warn, state.node.logger(), now, "watch", "a watched document has an invalid key", error = %error);
+            }
             return Poll::Ready(error.map(|error| Err(error.into())));
         };
         let id = self.waiter.id().0;

@@ -33,6 +33,7 @@ impl MapWatch {
     #[must_use]
     pub fn into_current(mut self) -> Current<MapCopy> {
         self.0.restart();
+        self.0.waiter.wake_immediately();
         Current::new(self, MapCopy::default(), |copy, update| match update {
             MapUpdate::Snapshot(_) => {
                 let mut snapshot = MapCopy::default();
@@ -114,6 +115,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> JsonWatch<T> {
     #[must_use]
     pub fn into_current(mut self) -> Current<Option<T>> {
         self.0.restart();
+        self.0.waiter.wake_immediately();
         Current::new(self, None, |current, read| {
             if let Ok(document) = read {
                 *current = Arc::new(document);

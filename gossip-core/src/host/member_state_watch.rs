@@ -84,6 +84,7 @@ impl MemberStateWatch {
     #[must_use]
     pub fn into_current(self) -> Current<Vec<MemberWithState>> {
         let members = self.item();
+        self.waiter.wake_immediately();
         Current::of_latest(self, members)
     }
 

@@ -3,16 +3,17 @@
 //! # Invariants
 //!
 //! - An offer exists while its topic has a [`Server`](super::Server). A store never restores one.
-//! - Its weight is 0 until the node is ready, so that it owns no key with an incomplete map.
+//! - Its weight is 0 while the node is not ready, so that it owns no key with an incomplete map.
 
 use alloc::collections::BTreeMap;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
+use super::router::Router;
 use super::state::State;
 use crate::adapter::placement::OFFER_PREFIX;
 use crate::adapter::write_error::WriteError;
-use crate::api::command::Command;
+use crate::api::command::{Command, CommandError};
 use crate::base::key_value::{Key, Value};
 use crate::base::time::Instant;
 use crate::node::{Node, Readiness};
@@ -20,8 +21,8 @@ use crate::node::{Node, Readiness};
 #[derive(Debug, Default)]
 pub(super) struct Offers {
     by_attribute: BTreeMap<Key, Offer>,
-    /// Whether an offer waits for the node to become ready.
-    is_withheld: bool,
+    /// Whether the offers are advertised with their weights.
+    is_released: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -30,8 +31,8 @@ struct Offer {
     weight: u8,
 }
 
-/// Removes the offers of an earlier process, before the node sends anything.
-pub(super) fn remove_restored(node: &mut Node) {
+/// Withdraws the offers of an earlier process, before the node sends anything.
+pub(super) fn withdraw_restored(node: &mut Node, router: &mut Router) {
     let attributes = node.member(node.id()).map(|own| own.attributes());
     let offers = attributes
         .into_iter()
@@ -39,22 +40,43 @@ pub(super) fn remove_restored(node: &mut Node) {
         .filter(|(key, _)| key.starts_with(OFFER_PREFIX));
     let keys: Vec<Key> = offers.filter_map(|(key, _)| Key::new(key).ok()).collect();
     for key in keys {
+        if let Some(Ok(topic)) = key.as_str().strip_prefix(OFFER_PREFIX).map(Key::new) {
+            router.withdraw(Instant::ORIGIN, node, topic);
+        }
         // A new node accepts every removal.
         let _ = node.handle_command(Instant::ORIGIN, Command::Unset { key });
     }
 }
 
+/// Refuses a command of the application that changes an offer.
+pub(super) fn check_command(command: &Command) -> Result<(), CommandError> {
+    let is_offer = |key: &Key| key.as_str().starts_with(OFFER_PREFIX);
+    let changes_offer = match command {
+        Command::Set { key, .. } | Command::Unset { key } => is_offer(key),
+        Command::SetMany { changes } => changes.iter().any(|(key, _)| is_offer(key)),
+        _ => false,
+    };
+    if changes_offer {
+        return Err(CommandError::ReservedAttribute);
+    }
+    Ok(())
+}
+
 impl State {
-    /// Counts one more server for an offer. The first one advertises it.
+    /// Counts one more server for an offer, and advertises it.
     pub(super) fn add_offer(&mut self, attribute: &Key) -> Result<(), WriteError> {
-        if let Some(offer) = self.offers.by_attribute.get_mut(attribute) {
-            offer.servers = offer.servers.saturating_add(1);
-            return Ok(());
-        }
-        let offer = Offer {
-            servers: 1,
+        let first = Offer {
+            servers: 0,
             weight: 1,
         };
+        let mut offer = self
+            .offers
+            .by_attribute
+            .get(attribute)
+            .copied()
+            .unwrap_or(first);
+        offer.servers = offer.servers.saturating_add(1);
+        self.release_offers();
         self.advertise(attribute, offer.weight)?;
         self.offers.by_attribute.insert(attribute.clone(), offer);
         Ok(())
@@ -86,22 +108,30 @@ impl State {
         }
     }
 
-    /// Gives the offers their weights once the node is ready.
-    pub(super) fn release_offers(&mut self) {
-        if !self.offers.is_withheld || self.node.readiness() != Readiness::Ready {
+    /// Follows the node's readiness and the time, in each turn of the event loop.
+    pub(super) fn review_offers(&mut self, now: Instant) {
+        self.router.forget_old_withdrawals(now);
+        if !self.offers.by_attribute.is_empty() {
+            self.release_offers();
+        }
+    }
+
+    /// Gives the offers their weights if the node has become ready, or takes them away.
+    fn release_offers(&mut self) {
+        let is_ready = self.node.readiness() == Readiness::Ready;
+        if self.offers.is_released == is_ready {
             return;
         }
-        self.offers.is_withheld = false;
+        self.offers.is_released = is_ready;
         for (attribute, offer) in self.offers.by_attribute.clone() {
-            // The value keeps its length, so only a node that has stopped refuses it.
+            // The value keeps its length, so only a node that is leaving or has stopped refuses it.
             let _ = self.advertise(&attribute, offer.weight);
         }
     }
 
     fn advertise(&mut self, attribute: &Key, weight: u8) -> Result<(), WriteError> {
         let mut text = weight.to_string();
-        if self.node.readiness() != Readiness::Ready {
-            self.offers.is_withheld = true;
+        if !self.offers.is_released {
             text = "0".repeat(text.len());
         }
         let (key, value) = (attribute.clone(), Value::new(text)?);

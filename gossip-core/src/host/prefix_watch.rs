@@ -35,7 +35,7 @@ const ENTRY_OVERHEAD: usize = 64;
 /// The source of a `MapWatch` or a `PageWatch`.
 #[derive(Debug)]
 pub(super) struct PrefixSource {
-    waiter: Waiter,
+    pub(super) waiter: Waiter,
     prefix: String,
     /// The key after which the scan continues. `None` if there is nothing to scan.
     cursor: Option<String>,

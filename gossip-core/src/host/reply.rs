@@ -1,4 +1,4 @@
-//! How the answer of a [`Server`](super::Server) carries a value or an error.
+//! How the answer of a handle carries a value or an error.
 //!
 //! A value travels as it is, so that any requester can read it. An error follows a marker that
 //! starts no UTF-8 text. A value that happens to start with a marker is escaped by another.

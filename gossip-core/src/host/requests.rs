@@ -11,6 +11,7 @@ use core::pin::pin;
 use core::task::Poll;
 use core::time::Duration;
 
+use super::reply::decode;
 use super::request_table::{NewRequest, Outcome, take_next};
 use super::state::{Host, State};
 use super::waiters::{Interest, WaiterId};
@@ -369,7 +370,7 @@ impl Host {
     ///
     /// # Errors
     /// The reason why there is no answer.
-    pub(super) async fn try_request(
+    pub async fn try_request(
         &self,
         to: NodeId,
         topic: &str,
@@ -382,9 +383,9 @@ impl Host {
         let waiter = Waiter::new(self, Interest::Item);
         let mut wait = RequestWait::begin(&waiter, to, topic, payload, timeout)?;
         if wait.is_in_node {
-            return wait.outcome().await;
+            return decode(wait.outcome().await?);
         }
         let outcome = self.timeout(timeout, wait.outcome()).await;
-        outcome.unwrap_or_else(|| Err(wait.time_out()))
+        decode(outcome.unwrap_or_else(|| Err(wait.time_out()))?)
     }
 }

@@ -39,6 +39,7 @@ impl RingWatch {
     #[must_use]
     pub fn into_current(self) -> Current<Ring> {
         let ring = self.latest.clone().unwrap_or_else(|| Ring::new([]));
+        self.waiter.wake_immediately();
         Current::of_latest(self, ring)
     }
 }

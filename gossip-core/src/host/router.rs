@@ -7,10 +7,12 @@
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use siphasher::sip::SipHasher13;
 
 use super::leases::Leased;
+use super::reply::decode;
 use super::waiters::{WaiterId, Waiters};
 use crate::adapter::items::{Answer, QueryOutcome};
 use crate::api::event::Event;
@@ -19,6 +21,7 @@ use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
 use crate::base::logging::log;
 use crate::base::query_id::{AnswerToken, QueryId};
+use crate::base::time::Instant;
 use crate::node::{Events, Node};
 
 /// The maximum payload bytes in a subscription's queue.
@@ -28,8 +31,11 @@ const MAX_SUBSCRIPTION_BYTES: usize = 16 << 20;
 /// number that a node keeps open, so those that are discarded have already timed out.
 const MAX_UNREAD_QUERIES: usize = 4096;
 
-/// The number of withdrawn topics that are remembered. Callers stop using one within seconds.
+/// The number of withdrawn topics that are remembered.
 const MAX_WITHDRAWN_TOPICS: usize = 1024;
+
+/// How long each is. Callers normally stop using it within a round trip.
+const WITHDRAWAL_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct Router {
@@ -41,7 +47,7 @@ pub(super) struct Router {
     topics: BTreeMap<Key, Topic>,
     /// The topics whose `Server` was dropped, oldest first. Without a consumer of their own, their
     /// queries are refused instead of becoming events.
-    withdrawn: VecDeque<Key>,
+    withdrawn: VecDeque<(Key, Instant)>,
     /// The queries of those topics that have yet to be refused.
     refusals: Vec<AnswerToken>,
     /// The topic of each receiver of direct messages.
@@ -167,12 +173,24 @@ impl Router {
         node.divert_events();
     }
 
-    pub(super) fn withdraw(&mut self, topic: Key) {
-        self.withdrawn.retain(|it| *it != topic);
+    pub(super) fn withdraw(&mut self, now: Instant, node: &mut Node, topic: Key) {
+        self.withdrawn.retain(|(other, _)| *other != topic);
         if self.withdrawn.len() >= MAX_WITHDRAWN_TOPICS {
             self.withdrawn.pop_front();
         }
-        self.withdrawn.push_back(topic);
+        self.withdrawn.push_back((topic, now));
+        node.divert_events();
+    }
+
+    pub(super) fn forget_old_withdrawals(&mut self, now: Instant) {
+        let is_old = |(_, since): &(Key, Instant)| now - *since > WITHDRAWAL_TIME;
+        while self.withdrawn.front().is_some_and(is_old) {
+            self.withdrawn.pop_front();
+        }
+    }
+
+    fn is_withdrawn(&self, topic: &Key) -> bool {
+        self.withdrawn.iter().any(|(other, _)| other == topic)
     }
 
     pub(super) fn next_refusal(&mut self) -> Option<AnswerToken> {
@@ -192,7 +210,7 @@ impl Router {
             topic.servers.remove(&id);
             topic.servers.is_empty()
         });
-        let is_refused = self.is_queue_closed || self.withdrawn.contains(topic);
+        let is_refused = self.is_queue_closed || self.is_withdrawn(topic);
         if is_last && let Some(topic) = self.topics.remove(topic) {
             self.is_served_stale = true;
             for query in topic.queries {
@@ -305,7 +323,7 @@ impl Router {
             return None;
         }
         if let Event::Query { name, token, .. } = &event
-            && self.withdrawn.contains(name)
+            && self.is_withdrawn(name)
         {
             self.refusals.push(*token);
             return None;
@@ -358,7 +376,10 @@ impl Topic {
 impl OpenQuery {
     fn push(&mut self, event: Event) {
         match event {
-            Event::Answer { from, payload, .. } => self.answers.push_back(Answer { from, payload }),
+            Event::Answer { from, payload, .. } => match decode(payload) {
+                Ok(payload) => self.answers.push_back(Answer { from, payload }),
+                Err(error) => self.outcome.failed.push((from, error)),
+            },
             Event::QueryRefused { from, .. } => self.outcome.overloaded.push(from),
             Event::QueryDone {
                 answered,
@@ -369,7 +390,8 @@ impl OpenQuery {
                 let refused: BTreeSet<_> = self.outcome.overloaded.drain(..).collect();
                 self.outcome.overloaded =
                     missing.extract_if(.., |id| refused.contains(id)).collect();
-                (self.outcome.answered, self.outcome.missing) = (answered, missing);
+                self.outcome.answered = answered.saturating_sub(self.outcome.failed.len());
+                self.outcome.missing = missing;
                 self.is_done = true;
             }
             _ => {}

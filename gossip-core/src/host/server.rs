@@ -80,9 +80,12 @@ iterable!(Server<T>, T);
 
 impl<T> Drop for Server<T> {
     fn drop(&mut self) {
-        let mut state = self.host.lock();
+        let state = &mut *self.host.lock();
         state.remove_offer(&self.attribute);
-        state.router.withdraw(self.topic.clone());
+        let now = state.now();
+        state
+            .router
+            .withdraw(now, &mut state.node, self.topic.clone());
     }
 }
 
@@ -136,7 +139,7 @@ impl Reply {
     fn send(&self, answer: Vec<u8>) {
         if !self.is_sent.swap(true, Relaxed) {
             // The caller has given up, or learns of the failure. The handler can change neither.
-            let _ = self.host.answer(self.token, answer);
+            let _ = self.host.send_reply(self.token, answer);
         }
     }
 }

@@ -10,6 +10,7 @@ use futures_core::Stream;
 use super::blocking::iterable;
 use super::current::Current;
 use super::member_views::Selection;
+use super::reply::encode_value;
 use super::state::{Host, State};
 use super::waiters::Interest;
 use super::waits::Waiter;
@@ -74,6 +75,7 @@ impl MemberWatch {
     #[must_use]
     pub fn into_current(self) -> Current<Vec<MemberSnapshot>> {
         self.0.lock().member_views.repeat(self.0.id());
+        self.0.wake_immediately();
         Current::of_latest(self, Vec::new())
     }
 }
@@ -269,6 +271,11 @@ impl Host {
     /// # Errors
     /// The payload is too large, or the node refuses the command.
     pub fn answer(&self, token: AnswerToken, payload: Vec<u8>) -> Result<(), SendError> {
+        self.send_reply(token, encode_value(payload))
+    }
+
+    /// Sends an [encoded](super::reply) answer.
+    pub(super) fn send_reply(&self, token: AnswerToken, payload: Vec<u8>) -> Result<(), SendError> {
         match Value::new(payload) {
             Ok(payload) => Ok(self.command(Command::Answer { token, payload })?),
             Err(error) => {

@@ -246,6 +246,7 @@ impl State {
             || matches!(
                 command,
                 Command::Set { .. }
+                    | Command::SetMany { .. }
                     | Command::Unset { .. }
                     | Command::Resolve { .. }
                     | Command::Leave

@@ -4,7 +4,7 @@
 //! thereby use a handle. Under the node's lock that would deadlock. So wakers are cloned before
 //! locking, and leave this registry only through [`Released`], which is dropped after unlocking.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use core::mem;
 use core::ops::RangeInclusive;
 use core::task::Waker;
@@ -39,6 +39,8 @@ pub(super) struct Waiters {
     /// Ordered by interest, and timers by deadline, so that a turn of the event loop visits only
     /// the waiters that it wakes.
     registered: BTreeMap<(Interest, WaiterId), Waker>,
+    /// The waiters whose wakers only set a flag, and so may run under the lock.
+    immediate: BTreeSet<WaiterId>,
     next_id: u64,
     released: Released,
 }
@@ -56,6 +58,7 @@ impl Waiters {
     }
 
     pub(super) fn deregister(&mut self, id: WaiterId, interest: Interest) {
+        self.immediate.remove(&id);
         let removed = self.registered.remove(&(interest, id));
         self.released.to_drop.extend(removed);
     }
@@ -86,8 +89,23 @@ impl Waiters {
 
     /// Schedules one waiter for [`Interest::Item`].
     pub(super) fn wake_one(&mut self, id: WaiterId) {
-        let removed = self.registered.remove(&(Interest::Item, id));
-        self.released.to_wake.extend(removed);
+        let Some(waker) = self.registered.remove(&(Interest::Item, id)) else {
+            return;
+        };
+        if self.immediate.contains(&id) {
+            waker.wake_by_ref();
+            self.released.to_drop.push(waker);
+        } else {
+            self.released.to_wake.push(waker);
+        }
+    }
+
+    /// Makes [`Self::wake_one`] wake a waiter at once. Otherwise a thread could write and read while
+    /// another one, which has taken the waker, has yet to call it.
+    pub(super) fn wake_immediately(&mut self, id: WaiterId, interest: Interest) {
+        // An earlier waker may be a task's.
+        self.deregister(id, interest);
+        self.immediate.insert(id);
     }
 
     /// The earliest [`Interest::Deadline`].

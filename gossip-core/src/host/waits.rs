@@ -77,6 +77,11 @@ impl Waiter {
         result
     }
 
+    /// Prepares a watch for a [`Current`](super::Current), whose waker only sets a flag.
+    pub(super) fn wake_immediately(&self) {
+        self.lock().waiters.wake_immediately(self.id, self.interest);
+    }
+
     pub(super) fn slice(&self) -> MutexGuard<'_, TimeSlice> {
         self.slice.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -59,7 +59,7 @@ impl Handle {
     /// Like [`Handle::request`], with documents as the request and the answer.
     ///
     /// # Errors
-    /// As [`Handle::request`], or [`RequestError::Failed`] or [`RequestError::InvalidAnswer`].
+    /// As [`Handle::request`], or [`RequestError::InvalidAnswer`].
     pub async fn request_json<A: DeserializeOwned>(
         &self,
         to: NodeId,
@@ -69,9 +69,7 @@ impl Handle {
     ) -> Result<A, RequestError> {
         let (topic, payload) = (topic.as_ref(), encode(request));
         let request = pin!(async {
-            let request = self
-                .owner
-                .request_of_server(to, topic, payload?.into(), timeout);
+            let request = self.owner.try_request(to, topic, payload?.into(), timeout);
             decode(&request.await?)
         });
         self.owner.counted_request(request).await

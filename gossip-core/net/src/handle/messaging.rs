@@ -17,8 +17,7 @@ use crate::{
 impl Handle {
     /// Sends a request to one member and returns its answer. The member serves it with
     /// [`Handle::queries`] and [`Handle::answer`], even if it is this node. It may also
-    /// [`serve`](Handle::serve) the topic. An error of its handler then arrives as the byte 0xff and
-    /// `error: `, followed by its text.
+    /// [`serve`](Handle::serve) the topic.
     ///
     /// The request is retransmitted until `timeout`, which is at most one minute. Abandoning the
     /// wait stops that, but the member may still serve it.

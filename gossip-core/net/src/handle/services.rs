@@ -11,7 +11,7 @@ use crate::{RequestError, Server, Value, WriteError};
 /// The members that serve a topic share its keys, and a call goes to the owner of its key.
 impl Handle {
     /// Serves a topic, and returns its requests. The node is in the topic's
-    /// [ring](crate::Placement::serving) from when it is [ready](Handle::wait_ready) until the result
+    /// [ring](crate::Placement::serving) while it is [ready](Handle::readiness), until the result
     /// is dropped, so call this once the service is warm. A restarted node serves nothing until then.
     ///
     /// If a node has several servers for a topic, each request goes to one of them. Peers see the
