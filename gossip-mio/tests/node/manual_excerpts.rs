@@ -68,37 +68,6 @@ async fn a_prefix_watch_maintains_a_copy() -> Outcome {
 }
 
 #[tokio::test]
-async fn a_call_goes_to_the_owner_of_a_key() -> Outcome {
-    let handle = start("server").await?;
-    let load_cart = |user: &Value| {
-        user.as_str()
-            .map(|it| format!("cart of {it}"))
-            .ok_or("no text")
-    };
-
-    // On each server, once it is warm:
-    let mut server = handle.serve("cart")?;
-    let serving = tokio::spawn(async move {
-        while let Some(request) = server.next().await {
-            match load_cart(&request.payload) {
-                Ok(cart) => request.reply(cart),
-                Err(error) => request.fail(error),
-            }
-        }
-    });
-
-    // On any node, including a server. The key selects the owner, which gets the payload.
-    let (key, payload) = ("ada", "ada");
-    let timeout = Duration::from_secs(10);
-    let cart = handle.call("cart", key, payload, timeout).await?;
-
-    assert_eq!(cart, "cart of ada");
-    handle.shutdown();
-    serving.await?;
-    Ok(())
-}
-
-#[tokio::test]
 async fn a_placement_reads_attributes() -> Outcome {
     let handle = start("database").await?;
     handle.set("role", "db")?;

@@ -1,9 +1,9 @@
-//! The example service under the faults and the views that the fuzzer chooses.
+//! The example service under the faults and the calls that the fuzzer chooses.
 #![no_main]
 
-#[path = "../../conformance/examples/page_views/faults.rs"]
+#[path = "../../gossip-mio/examples/limiter/faults.rs"]
 mod faults;
-#[path = "../../conformance/examples/page_views/service.rs"]
+#[path = "../../gossip-mio/examples/limiter/service.rs"]
 mod service;
 
 use conformance::service::{explain, mutate};
