@@ -68,7 +68,9 @@ fn delete_returns_whether_the_key_was_known() {
         let key = Key::new("key").unwrap();
         assert_eq!(handle.delete(key.clone()), Ok(false));
         handle.map().put(&key, Value::default()).unwrap();
+        assert!(!handle.map().is_deleted(&key));
         assert_eq!(handle.delete(key.clone()), Ok(true));
+        assert!(handle.map().is_deleted(&key));
         handle.shutdown();
         assert_eq!(handle.delete(key), Err(CommandError::Stopped));
     });

@@ -7,6 +7,7 @@ use crc::{CRC_32_ISCSI, Crc};
 use gossip_core::Node;
 
 /// Message kinds, in the order in which the core declares them.
+#[doc(hidden)]
 pub mod message {
     /// A heartbeat.
     pub const HEARTBEAT: u8 = 0;
@@ -19,7 +20,7 @@ pub mod message {
     /// Updates forwarded down a push tree.
     pub const PUSH: u8 = 4;
     /// A claim to a node name.
-    pub const CLAIM: u8 = 5;
+    pub(crate) const CLAIM: u8 = 5;
     /// A request for a delta of the shared map.
     pub const MAP_PULL: u8 = 6;
     /// A chunk of a delta of the shared map.
@@ -31,15 +32,15 @@ pub mod message {
     /// A path MTU probe.
     pub const PROBE: u8 = 10;
     /// A query.
-    pub const ASK: u8 = 11;
+    pub(crate) const ASK: u8 = 11;
     /// The answer to a query.
-    pub const ANSWER: u8 = 12;
+    pub(crate) const ANSWER: u8 = 12;
     /// The refusal of a query.
     pub const QUERY_REFUSAL: u8 = 13;
     /// A step of the direct message protocol.
     pub const DIRECT: u8 = 14;
     /// A message of the broadcast channel.
-    pub const BROADCASTS: u8 = 15;
+    pub(crate) const BROADCASTS: u8 = 15;
     /// A numbered datagram of a flow.
     pub const FLOW: u8 = 16;
     /// The acknowledgement of numbered datagrams.
@@ -47,6 +48,7 @@ pub mod message {
 }
 
 /// The kinds of items in exchanges and pushes, in the order in which the core declares them.
+#[doc(hidden)]
 pub mod item {
     /// The latest version that the sender has of one member's log.
     pub const SUMMARY: u8 = 0;
@@ -57,38 +59,28 @@ pub mod item {
     /// The hashes of the equal parts of a range of node ids.
     pub const SPLIT: u8 = 3;
     /// A marker that the sender has listed all member logs that it holds in a range of node ids.
-    pub const COMPLETE: u8 = 4;
+    pub(crate) const COMPLETE: u8 = 4;
     /// A notice that the sender has removed the receiver.
-    pub const REMOVED: u8 = 5;
+    pub(crate) const REMOVED: u8 = 5;
     /// The hash of the shared map.
     pub const MAP_SUMMARY: u8 = 6;
     /// The latest version that the sender has of one map writer's log, or a range without any
     /// writers.
     pub const MAP_TOLD: u8 = 7;
     /// A batch of map writes.
-    pub const MAP_RUN: u8 = 8;
-    /// A notice that the sender already holds the start of a delta.
-    pub const RESUME: u8 = 9;
-    /// The echo of a requested token.
-    pub const ECHO: u8 = 10;
+    pub(crate) const MAP_RUN: u8 = 8;
     /// A notice that the sender's member table is full.
     pub const FULL: u8 = 11;
     /// The sender's wall-clock time.
     pub const CLOCK: u8 = 12;
-    /// A token that the receiver must echo in its reply.
-    pub const PROVE: u8 = 13;
     /// A Bloom filter of the member logs that the sender holds in a range of node ids.
-    pub const FILTER: u8 = 14;
-    /// A heartbeat counter, in an exchange's opening message (SYN) that is sent in place of that
-    /// heartbeat.
-    pub const BEAT: u8 = 15;
-    /// A notice that the sender is receiving a map delta.
-    pub const MAP_BUSY: u8 = 16;
+    pub(crate) const FILTER: u8 = 14;
     /// The first unassigned kind.
     pub const UNKNOWN: u8 = 19;
 }
 
 /// The kinds of entries in a `MAP_TOLD` item.
+#[doc(hidden)]
 pub mod told {
     /// The latest version that the sender has of one writer's log.
     pub const FRONTIER: u8 = 0;
@@ -130,11 +122,12 @@ pub fn body(real: &[u8]) -> &[u8] {
 pub const SENDER: usize = 16;
 
 /// The length of a ticket, which identifies a query.
-pub const TICKET: usize = 6;
+pub(crate) const TICKET: usize = 6;
 
 /// The message kind of a real datagram. A body of at most `SENDER` bytes is a heartbeat, or an
 /// answer if it has exactly `TICKET` bytes.
 #[must_use]
+#[doc(hidden)]
 pub fn kind(real: &[u8]) -> Option<u8> {
     let body = body(real);
     match body.len() {
@@ -146,6 +139,7 @@ pub fn kind(real: &[u8]) -> Option<u8> {
 
 /// The token of a ping.
 #[must_use]
+#[doc(hidden)]
 pub fn token(ping: &[u8]) -> Option<&[u8]> {
     let is_ping = kind(ping) == Some(message::PING);
     is_ping.then(|| body(ping).get(SENDER + 1..)).flatten()
@@ -153,10 +147,12 @@ pub fn token(ping: &[u8]) -> Option<&[u8]> {
 
 /// A builder for a datagram body.
 #[derive(Clone, Debug, Default)]
+#[doc(hidden)]
 pub struct Body(pub Vec<u8>);
 
 /// A writer (a node id and a generation), and the latest known version of its log.
 #[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
 pub struct Known {
     /// The writer's node id.
     pub origin: u64,

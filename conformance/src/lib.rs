@@ -24,6 +24,7 @@ pub mod forge;
 #[cfg(feature = "tools")]
 #[doc(hidden)]
 pub mod fuzz;
+#[doc(hidden)]
 pub mod invariant;
 #[cfg(feature = "tools")]
 #[doc(hidden)]

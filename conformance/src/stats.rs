@@ -45,7 +45,8 @@ impl Sample {
 
     /// The fraction of numbers that are at most `limit`.
     #[must_use]
-    pub fn within(&self, limit: f64) -> Option<f64> {
+    #[cfg(any(test, feature = "tools"))]
+    pub(crate) fn within(&self, limit: f64) -> Option<f64> {
         let within = self.sorted.partition_point(|&number| number <= limit);
         (!self.sorted.is_empty()).then(|| amount(within) / amount(self.sorted.len()))
     }

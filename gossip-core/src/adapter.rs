@@ -6,7 +6,7 @@
 //! - [`Clock`]: the source of its time;
 //! - [`transport`]: the interface for custom transports, and an in-memory network;
 //! - [`Metric`]: its metrics as data, for a registry;
-//! - [`Durations`]: histograms of event loop lag and of [`Convergence`] times.
+//! - [`Durations`]: histograms of event loop lag and of convergence times.
 
 mod advertise;
 pub(crate) mod clock;
@@ -26,7 +26,6 @@ pub(crate) mod write_error;
 
 pub use advertise::{AdvertiseError, AdvertisedHost};
 pub use clock::Clock;
-pub use convergence::Convergence;
 pub use durations::Durations;
 pub use faults::Faults;
 pub use items::{

@@ -88,7 +88,7 @@ pub use map_view::{Counter, MapView};
 pub use map_watches::JsonWatch;
 pub use map_watches::{MapPage, MapWatch, PageWatch};
 pub use member_state_watch::{MemberStateWatch, MemberWithState};
-pub use messages::{Messages, SendWait};
+pub use messages::Messages;
 pub use owner::Owner;
 pub use park::{block_on, complete};
 pub use platform::{Network, Storage};
@@ -201,7 +201,7 @@ impl Host {
 
     /// The time until the value of a map key expires.
     #[must_use]
-    pub fn ttl(&self, key: &Key) -> Option<Duration> {
+    pub(crate) fn ttl(&self, key: &Key) -> Option<Duration> {
         self.read_map(|node| {
             let expires_at = node.get(key)?.expires_at?.as_millis();
             let left = expires_at.saturating_sub(node.wall_at(self.now()).as_millis());

@@ -214,6 +214,7 @@ pub use crate::base::time::{Instant, UnixTime};
 #[cfg(feature = "json")]
 pub use crate::json::JsonError;
 #[cfg(feature = "unstable")]
+#[doc(hidden)]
 pub use crate::model::replica;
 // For the agent's config file. Exempt from the compatibility promise.
 #[cfg(feature = "serde")]

@@ -27,7 +27,7 @@ const ROUNDS: u32 = 12;
 /// replicas are delayed, duplicated, reordered or lost. No replica may regress or show a value that
 /// was never written, and both must converge once datagrams arrive.
 ///
-/// If the first byte is `0xfc`, the rest is a shared map schedule instead: see [`play_script`].
+/// If the first byte is `0xfc`, the rest is a shared map schedule instead: see `play_script`.
 /// With `0xfd`, that schedule also uses member state.
 ///
 /// # Panics

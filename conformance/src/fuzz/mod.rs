@@ -32,7 +32,7 @@ const WALL: UnixTime = UnixTime::from_millis(1_767_225_600_000);
 
 /// Three nodes on a network without delay or loss.
 #[derive(Debug)]
-pub struct Trio {
+pub(crate) struct Trio {
     nodes: Vec<Node>,
     now: Instant,
     /// Every datagram sent so far, up to a bound.
@@ -56,7 +56,7 @@ impl Trio {
     /// # Panics
     /// If the cluster does not form, which is a bug in the core.
     #[must_use]
-    pub fn formed() -> Self {
+    pub(crate) fn formed() -> Self {
         let mut cluster = Self::of(|config| config.compression = Compression::On);
         (0..3).for_each(|number| cluster.introduce(number));
         cluster
@@ -195,7 +195,7 @@ impl Trio {
     }
 
     /// Advances virtual time.
-    pub fn pass(&mut self, time: Duration) {
+    pub(crate) fn pass(&mut self, time: Duration) {
         let end = self.now.saturating_add(time);
         while let Some(due) = self.nodes.iter().filter_map(Node::poll_timeout).min() {
             if due > end {
@@ -226,7 +226,7 @@ impl Trio {
     ///
     /// # Panics
     /// If the datagram decodes but does not encode back to the same bytes.
-    pub fn deliver(&mut self, number: usize, datagram: &[u8]) {
+    pub(crate) fn deliver(&mut self, number: usize, datagram: &[u8]) {
         let number = number.checked_rem(self.nodes.len()).unwrap_or(0);
         record_step(
             self.now,

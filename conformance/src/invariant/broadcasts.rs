@@ -39,7 +39,7 @@ struct Sent {
 
 impl Broadcasts {
     /// Records a broadcast that a node accepted, which does not expire before `until`.
-    pub fn sent(&mut self, writer: NodeId, name: Key, payload: Value, until: Duration) {
+    pub(crate) fn sent(&mut self, writer: NodeId, name: Key, payload: Value, until: Duration) {
         let incarnations = self.sent.entry(writer).or_insert_with(|| vec![Vec::new()]);
         if let Some(incarnation) = incarnations.last_mut() {
             incarnation.push(Sent {
@@ -52,7 +52,12 @@ impl Broadcasts {
 
     /// Records the incarnation start of a sender that has just sent a broadcast. Until it evicts
     /// one or ends, none of its unexpired broadcasts may be reported as missed.
-    pub fn retains(&mut self, writer: NodeId, incarnation_start: Generation, has_evicted: bool) {
+    pub(crate) fn retains(
+        &mut self,
+        writer: NodeId,
+        incarnation_start: Generation,
+        has_evicted: bool,
+    ) {
         self.running.insert(writer, incarnation_start);
         if has_evicted {
             self.retaining.remove(&writer);
@@ -62,13 +67,13 @@ impl Broadcasts {
     }
 
     /// Records that a reader is removing a writer, and so gives up even its unexpired broadcasts.
-    pub fn removes(&mut self, reader: NodeId, writer: NodeId) {
+    pub(crate) fn removes(&mut self, reader: NodeId, writer: NodeId) {
         self.removing.insert((reader, writer));
     }
 
     /// Records the end of a process. Its successor restarts the numbering, and receives all
     /// broadcasts again.
-    pub fn end(&mut self, node: NodeId) {
+    pub(crate) fn end(&mut self, node: NodeId) {
         if let Some(incarnations) = self.sent.get_mut(&node) {
             incarnations.push(Vec::new());
         }
@@ -80,7 +85,12 @@ impl Broadcasts {
 
     /// Checks an event: only real broadcasts are delivered, each once and in the sender's order,
     /// and none is skipped unless it has expired.
-    pub fn observe(&mut self, reader: NodeId, event: &Event, now: Duration) -> Option<Violation> {
+    pub(crate) fn observe(
+        &mut self,
+        reader: NodeId,
+        event: &Event,
+        now: Duration,
+    ) -> Option<Violation> {
         let (writer, incarnation_start, number) = match event {
             Event::Broadcast {
                 from,
@@ -184,7 +194,12 @@ impl Broadcasts {
 
     /// At quiescence, checks that a live reader has received a live writer's unexpired broadcasts.
     #[must_use]
-    pub fn missing(&self, reader: NodeId, writer: NodeId, now: Duration) -> Option<Violation> {
+    pub(crate) fn missing(
+        &self,
+        reader: NodeId,
+        writer: NodeId,
+        now: Duration,
+    ) -> Option<Violation> {
         if reader == writer || self.lagged.contains(&reader) {
             return None;
         }

@@ -14,7 +14,7 @@ const PROPAGATION_INTERVALS: u32 = 12;
 /// Tracks each node's lifecycle state and the members that it has marked down, in order to check
 /// that the events which nodes emit are true.
 #[derive(Clone, Debug, Default)]
-pub struct EventChecker {
+pub(crate) struct EventChecker {
     /// The nodes whose processes are running.
     running: BTreeSet<NodeId>,
     /// When each node's process last ended.
@@ -55,7 +55,7 @@ impl EventChecker {
     }
 
     /// Records from a node's view whether it has joined, and which members it has marked down.
-    pub fn observe(&mut self, view: &View, now: Duration) {
+    pub(crate) fn observe(&mut self, view: &View, now: Duration) {
         let viewer = view.viewer;
         self.running.insert(viewer);
         if view.standing == Standing::Up {
@@ -82,7 +82,7 @@ impl EventChecker {
     }
 
     /// Records the end of a process.
-    pub fn end(&mut self, viewer: NodeId, now: Duration) {
+    pub(crate) fn end(&mut self, viewer: NodeId, now: Duration) {
         if self.running.remove(&viewer) {
             self.ended.insert(viewer, now);
         }
@@ -91,7 +91,7 @@ impl EventChecker {
     }
 
     /// Records heavy packet loss, during which a node may not learn what the others know.
-    pub const fn note_loss(&mut self, now: Duration) {
+    pub(crate) const fn note_loss(&mut self, now: Duration) {
         self.lossy = Some(now);
     }
 
@@ -100,7 +100,12 @@ impl EventChecker {
     /// agreement while not up, or to give a join cause that contradicts whether any datagram was
     /// accepted.
     #[must_use]
-    pub fn check_event(&self, by: &Emitter, event: &Event, now: Duration) -> Option<Violation> {
+    pub(crate) fn check_event(
+        &self,
+        by: &Emitter,
+        event: &Event,
+        now: Duration,
+    ) -> Option<Violation> {
         match event {
             Event::MemberUp { id, generation, .. } => {
                 let held = self.verdict_age(by, *id, *generation, now)?;
@@ -154,7 +159,7 @@ impl EventChecker {
 
 /// The node that emitted an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Emitter {
+pub(crate) struct Emitter {
     /// Its id.
     pub id: NodeId,
     /// Its lifecycle state.
@@ -168,7 +173,7 @@ pub struct Emitter {
 impl Emitter {
     /// The number of datagrams that a node has accepted, according to its metrics.
     #[must_use]
-    pub fn taken(metrics: &Metrics) -> u64 {
+    pub(crate) fn taken(metrics: &Metrics) -> u64 {
         metrics.datagrams_in.saturating_sub(metrics.dropped.total())
     }
 }

@@ -28,7 +28,7 @@ struct Log {
 impl History {
     /// Records a node's view after a step, and returns its violations. `latest` is the highest
     /// generation that the node's wall clock lets it accept.
-    pub fn observe(&mut self, view: &View, latest: Generation) -> Vec<Violation> {
+    pub(crate) fn observe(&mut self, view: &View, latest: Generation) -> Vec<Violation> {
         self.record_own(view);
         let mut found = self.check_claims(view);
         found.extend(self.check_progress(view, latest));
@@ -36,7 +36,7 @@ impl History {
     }
 
     /// Forgets a node's last view when its process ends, because its next process may know less.
-    pub fn forget_shown(&mut self, viewer: NodeId) {
+    pub(crate) fn forget_shown(&mut self, viewer: NodeId) {
         self.shown.remove(&viewer);
     }
 

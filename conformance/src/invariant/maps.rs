@@ -25,7 +25,7 @@ type Dot = (Origin, u64);
 ///
 /// Pass it the view of each map after each step that changed it.
 #[derive(Debug, Default)]
-pub struct Maps {
+pub(crate) struct Maps {
     /// The timestamp, writer, conflict policy and expiry of every value written.
     written: BTreeMap<Entry, Written>,
     /// The timestamp and writer of each key's latest last-write-wins write, including tombstones.
@@ -182,7 +182,7 @@ impl Maps {
     }
 
     /// Records an accepted write, given the writes that the node held before and after it.
-    pub fn wrote(&mut self, key: &Key, before: &[Held], after: &[Held]) {
+    pub(crate) fn wrote(&mut self, key: &Key, before: &[Held], after: &[Held]) {
         let of_key = |held: &&Held| held.key == key.as_str();
         let old = |held: &Held| before.iter().any(|other| other.dot() == held.dot());
         let new = after.iter().filter(of_key);
@@ -224,25 +224,25 @@ impl Maps {
     }
 
     /// Records the version of a node's own log, which can also rise without an application write.
-    pub fn note_own(&mut self, own: Origin, upto: u64) {
+    pub(crate) fn note_own(&mut self, own: Origin, upto: u64) {
         raise(&mut self.origins, own, upto);
     }
 
     /// Records the end of a process.
-    pub fn end(&mut self, node: NodeId) {
+    pub(crate) fn end(&mut self, node: NodeId) {
         self.replicas.remove(&node);
     }
 
     /// Records the end of a process whose successor starts from its store, which emits no events.
     /// The successor is expected to hold the same state. If the store lost data, call
     /// [`end`](Self::end) first.
-    pub fn interrupt(&mut self, node: NodeId) {
+    pub(crate) fn interrupt(&mut self, node: NodeId) {
         self.replicas.entry(node).or_default().reported = None;
     }
 
     /// Records a node's map event, and checks that a change's old value is the one that the node's
     /// previous event for that key reported.
-    pub fn check_event(&mut self, node: NodeId, event: &Event) -> Option<Violation> {
+    pub(crate) fn check_event(&mut self, node: NodeId, event: &Event) -> Option<Violation> {
         let replica = self.replicas.entry(node).or_default();
         match event {
             Event::MapChanged { key, old, new, .. } => {
@@ -269,7 +269,7 @@ impl Maps {
 
     /// Checks a node's map against the accepted writes, its previous contents and its events, and
     /// records it. Call this after a step, once all its events have been passed in.
-    pub fn observe(&mut self, view: &MapView) -> Vec<Violation> {
+    pub(crate) fn observe(&mut self, view: &MapView) -> Vec<Violation> {
         let mut found: Vec<Violation> = Vec::new();
         self.note(view);
         found.extend(self.check_claims(view));
@@ -417,7 +417,7 @@ impl Maps {
     /// known. A node that has left does not count, because it spreads nothing even if it still
     /// runs.
     #[must_use]
-    pub fn check(
+    pub(crate) fn check(
         &self,
         view: &MapView,
         wall: UnixTime,

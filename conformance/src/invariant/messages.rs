@@ -36,7 +36,7 @@ struct Counts {
 
 impl Messages {
     /// Records a command that a node accepted at `now`. Ignores those that send no message.
-    pub fn sent(&mut self, from: NodeId, command: &Command, now: Duration) {
+    pub(crate) fn sent(&mut self, from: NodeId, command: &Command, now: Duration) {
         let (Command::Send {
             to, topic, payload, ..
         }
@@ -60,12 +60,12 @@ impl Messages {
     }
 
     /// Records the end of a process and of its pending messages.
-    pub fn end(&mut self, node: NodeId) {
+    pub(crate) fn end(&mut self, node: NodeId) {
         self.open.retain(|(from, _), _| *from != node);
     }
 
     /// Allows the pending messages of a delayed process to finish late.
-    pub fn excuse(&mut self, node: NodeId) {
+    pub(crate) fn excuse(&mut self, node: NodeId) {
         let open = self.open.iter_mut().filter(|((from, _), _)| *from == node);
         for (_, until) in open.flat_map(|(_, open)| open) {
             *until = None;
@@ -74,7 +74,7 @@ impl Messages {
 
     /// Checks an event: a message is delivered at most once, has one outcome, and is confirmed only
     /// after its delivery.
-    pub fn observe(&mut self, node: NodeId, event: &Event) -> Option<Violation> {
+    pub(crate) fn observe(&mut self, node: NodeId, event: &Event) -> Option<Violation> {
         let wrong = match event {
             Event::Message {
                 from,
@@ -114,7 +114,7 @@ impl Messages {
 
     /// Checks that a process has no overdue message.
     #[must_use]
-    pub fn late(&self, node: NodeId, now: Duration) -> Option<Violation> {
+    pub(crate) fn late(&self, node: NodeId, now: Duration) -> Option<Violation> {
         let mut own = self.open.iter().filter(|((from, _), _)| *from == node);
         own.find_map(|((_, id), open)| {
             let deadline = open.iter().filter_map(|(_, until)| *until).min()?;

@@ -6,7 +6,7 @@
 //! - [`step`]: the limits on the outputs of any one input.
 //! - [`Broadcasts`]: each is delivered to all, once and in the sender's order.
 //! - [`History`]: a view never regresses, and never contains what was not written.
-//! - [`Maps`]: no map value is lost, resurrected or misreported.
+//! - `Maps`: no map value is lost, resurrected or misreported.
 //! - `Counters`: no increment counts twice, or after a delete that has seen it.
 //! - `Documents`: no node reads a torn value or part of a batch.
 //! - `MemberStates`: member state is read whole and in order, and ends with its owner.
@@ -14,8 +14,8 @@
 //! - `Progress`: a connected node catches up in a time that suits its links (feature `tools`).
 //! - [`Queries`]: each member answers once or is missing, and each query ends once and in time.
 //! - [`Messages`]: each direct message is delivered at most once, and has one truthful outcome.
-//! - [`EventChecker`]: the events that nodes emit are true.
-//! - [`Truth`]: all views match the ground truth at quiescence, that is, once the faults have ended
+//! - `EventChecker`: the events that nodes emit are true.
+//! - `Truth`: all views match the ground truth at quiescence, that is, once the faults have ended
 //!   and updates have had time to spread.
 //! - [`SweepTimings`]: most runs of a sweep meet each [`Deadline`] that no guarantee states.
 
@@ -50,14 +50,15 @@ pub use deadlines::{Deadline, MissedPercentile, SweepTimings, Timings};
 #[cfg(feature = "tools")]
 pub(crate) use documents::DOCUMENT_PREFIX;
 pub(crate) use documents::Documents;
-pub use events::{Emitter, EventChecker};
+pub(crate) use events::{Emitter, EventChecker};
 pub use history::History;
 #[cfg(feature = "tools")]
 pub use ledger::MissingWrite;
 #[cfg(feature = "tools")]
 pub(crate) use ledger::{Change, Departure, Ledger, Reads};
 pub(crate) use maps::Clocks;
-pub use maps::{Held as HeldWrite, MapView, MapViolation, Maps};
+pub(crate) use maps::Maps;
+pub use maps::{Held as HeldWrite, MapView, MapViolation};
 pub(crate) use member_states::MemberStates;
 pub use messages::Messages;
 #[cfg(feature = "tools")]
@@ -65,7 +66,7 @@ pub use progress::SlowCatchUp;
 #[cfg(feature = "tools")]
 pub(crate) use progress::{Conditions, Progress, Replica};
 pub use queries::{Queries, QueryViolation};
-pub use quiescence::{Fate, Truth};
+pub(crate) use quiescence::{Fate, Truth};
 pub use view::{Attribute, Mark, MemberView, View};
 
 /// A violated invariant.

@@ -79,7 +79,7 @@ impl From<QueryViolation> for Violation {
 
 impl Queries {
     /// Records a query that a node accepted, which must finish by `until`.
-    pub fn asked(&mut self, asker: NodeId, query: QueryId, until: Duration) {
+    pub(crate) fn asked(&mut self, asker: NodeId, query: QueryId, until: Duration) {
         let open = Open {
             until,
             answered: BTreeSet::new(),
@@ -89,20 +89,25 @@ impl Queries {
     }
 
     /// Records the end of a process and of its queries.
-    pub fn end(&mut self, node: NodeId) {
+    pub(crate) fn end(&mut self, node: NodeId) {
         self.open.remove(&node);
         self.delivered.remove(&node);
     }
 
     /// Allows the open queries of a delayed process to finish late.
-    pub fn excuse(&mut self, node: NodeId) {
+    pub(crate) fn excuse(&mut self, node: NodeId) {
         let open = self.open.get_mut(&node).into_iter().flatten();
         open.for_each(|(_, open)| open.is_excused = true);
     }
 
     /// Checks an event: each query and each answer is delivered once, and each query ends once and
     /// in time.
-    pub fn observe(&mut self, node: NodeId, event: &Event, now: Duration) -> Option<Violation> {
+    pub(crate) fn observe(
+        &mut self,
+        node: NodeId,
+        event: &Event,
+        now: Duration,
+    ) -> Option<Violation> {
         let wrong = match event {
             Event::Lagged => {
                 self.excuse(node);
@@ -135,7 +140,7 @@ impl Queries {
 
     /// Checks that a process has no overdue query. It can be called at any time.
     #[must_use]
-    pub fn late(&self, node: NodeId, now: Duration) -> Option<Violation> {
+    pub(crate) fn late(&self, node: NodeId, now: Duration) -> Option<Violation> {
         let mut open = self.open.get(&node).into_iter().flatten();
         let (query, open) = open.find(|(_, open)| !open.is_excused && open.until + SLACK < now)?;
         let (query, by) = (*query, now.saturating_sub(open.until));

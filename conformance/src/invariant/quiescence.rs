@@ -8,7 +8,7 @@ use super::{Facet, MemberView, View, Violation};
 
 /// The true state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub(crate) enum Fate {
     /// The node is running under this generation, and can reach every other running node.
     Lives(Generation),
     /// The node's process crashed under this generation.
@@ -21,7 +21,7 @@ pub enum Fate {
 
 /// The ground truth of the cluster, independent of what its nodes believe.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Truth {
+pub(crate) struct Truth {
     /// The state of every node that ever ran.
     pub nodes: BTreeMap<NodeId, Fate>,
     /// Every live node's last write to each of its attributes. `None` is a delete.
@@ -31,13 +31,13 @@ pub struct Truth {
 impl Truth {
     /// Whether this node is live.
     #[must_use]
-    pub fn is_live(&self, id: NodeId) -> bool {
+    pub(crate) fn is_live(&self, id: NodeId) -> bool {
         matches!(self.nodes.get(&id), Some(Fate::Lives(_)))
     }
 
     /// Compares a live node's view with the ground truth.
     #[must_use]
-    pub fn check(&self, view: &View) -> Vec<Violation> {
+    pub(crate) fn check(&self, view: &View) -> Vec<Violation> {
         let mut found = Vec::new();
         for (&id, &fate) in &self.nodes {
             found.extend(check_member(id, fate, view.member(id)));
@@ -53,7 +53,7 @@ impl Truth {
 
     /// Checks that two live nodes have the same table hash and the same view of every member.
     #[must_use]
-    pub fn compare(one: &View, other: &View) -> Vec<Violation> {
+    pub(crate) fn compare(one: &View, other: &View) -> Vec<Violation> {
         let mut found = Vec::new();
         if one.table_hash != other.table_hash {
             found.push(Violation::HashesDiffer {

@@ -32,7 +32,7 @@ pub struct Limits {
 impl Limits {
     /// The limits of a node with this configuration.
     #[must_use]
-    pub fn of(config: &Config) -> Self {
+    pub(crate) fn of(config: &Config) -> Self {
         Self {
             datagram: usize::from(config.max_datagram),
             transmits: usize::from(config.outbox).saturating_mul(PER_MESSAGE),
@@ -45,7 +45,7 @@ impl Limits {
 
     /// Checks that a datagram's length is within the configured maximum.
     #[must_use]
-    pub fn datagram(&self, length: usize) -> Option<Violation> {
+    pub(crate) fn datagram(&self, length: usize) -> Option<Violation> {
         let limit = self.datagram;
         (length > limit).then_some(Violation::DatagramTooLong { length, limit })
     }
@@ -53,7 +53,7 @@ impl Limits {
     /// Checks that the `taken` datagrams or events that one input has produced so far are within
     /// the limit. Call it before polling each further one.
     #[must_use]
-    pub fn drain(&self, output: Output, taken: usize) -> Option<Violation> {
+    pub(crate) fn drain(&self, output: Output, taken: usize) -> Option<Violation> {
         let limit = match output {
             Output::Transmits => self.transmits,
             Output::Events => self.events,
@@ -68,7 +68,7 @@ impl Limits {
     /// Checks that a node's member count and state size, as given by its metrics, are within the
     /// configured limits.
     #[must_use]
-    pub fn held(&self, metrics: &Metrics) -> Option<Violation> {
+    pub(crate) fn held(&self, metrics: &Metrics) -> Option<Violation> {
         let check = |what, held, limit| {
             (held > limit).then_some(Violation::TooMuchHeld { what, held, limit })
         };
@@ -86,14 +86,14 @@ impl Limits {
 
 /// Checks that after `handle_timeout(now)`, the next deadline is later than `now`.
 #[must_use]
-pub fn moves_on(now: Instant, deadline: Option<Instant>) -> Option<Violation> {
+pub(crate) fn moves_on(now: Instant, deadline: Option<Instant>) -> Option<Violation> {
     let deadline = deadline?;
     (deadline <= now).then_some(Violation::TimeStandsStill { now, deadline })
 }
 
 /// Checks that the gauge of live members matches the view.
 #[must_use]
-pub fn gauge(view: &View) -> Option<Violation> {
+pub(crate) fn gauge(view: &View) -> Option<Violation> {
     if !matches!(view.standing, Standing::Joining | Standing::Up) {
         // It is unspecified whether a leaving node counts itself as live.
         return None;

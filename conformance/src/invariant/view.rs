@@ -82,7 +82,7 @@ impl View {
 
     /// The member with this id.
     #[must_use]
-    pub fn member(&self, id: NodeId) -> Option<&MemberView> {
+    pub(crate) fn member(&self, id: NodeId) -> Option<&MemberView> {
         let at = self.members.binary_search_by_key(&id, |member| member.id);
         at.ok().and_then(|at| self.members.get(at))
     }
@@ -91,7 +91,7 @@ impl View {
 impl MemberView {
     /// The value of an attribute.
     #[must_use]
-    pub fn attribute(&self, key: &str) -> Option<&[u8]> {
+    pub(crate) fn attribute(&self, key: &str) -> Option<&[u8]> {
         let found = self.attributes.iter().find(|(name, _)| name == key);
         found.map(|(_, value)| value.as_slice())
     }

@@ -44,7 +44,7 @@ pub use replica::CheckpointCoverage;
 use replica::{Datagram, Replica};
 pub use schedule::{Feature, Schedule, Workload};
 pub use score::Score;
-pub use script::play_script;
+pub(crate) use script::play_script;
 pub(crate) use script::play_state_script;
 pub use tamper::Missing;
 use truth::{Knowledge, Ledger, Value};

@@ -146,7 +146,7 @@ impl Schedule {
     /// The shortest prefix of a schedule of writes that still shows `flaw`. Other workloads are
     /// returned whole.
     #[must_use]
-    pub fn shrink(&self, missing: Missing, flaw: Flaw) -> Self {
+    pub(crate) fn shrink(&self, missing: Missing, flaw: Flaw) -> Self {
         if self.workload != Workload::Writes {
             return self.clone();
         }

@@ -26,7 +26,7 @@ const UNKNOWN_GENERATION: u64 = 3 << 16;
 
 /// Runs the schedule that the bytes encode. The first byte selects the replicas.
 #[must_use]
-pub fn play_script(bytes: &[u8]) -> Option<Flaw> {
+pub(crate) fn play_script(bytes: &[u8]) -> Option<Flaw> {
     play(bytes, Replicas::step_of)
 }
 

@@ -92,7 +92,7 @@ pub(crate) const LINK: FaultId = FaultId::new(2);
 impl Setup {
     /// The configuration of the nodes.
     #[must_use]
-    pub fn config(&self) -> Config {
+    pub(crate) fn config(&self) -> Config {
         let mut config = Config::lan();
         config.cluster = "simulation".to_owned();
         config.fanout = self.fanout;
@@ -130,7 +130,7 @@ impl Setup {
     ///
     /// # Errors
     /// [`SetupError`] if the configuration is invalid.
-    pub fn cluster(&self, clock: &Clock) -> Result<Subject, SetupError> {
+    pub(crate) fn cluster(&self, clock: &Clock) -> Result<Subject, SetupError> {
         self.cluster_with(clock, |_| {})
     }
 
@@ -173,13 +173,13 @@ impl Setup {
     /// The group that a node belongs to: its datacenter, or one of two halves of the cluster if
     /// there is only one datacenter.
     #[must_use]
-    pub fn site(&self, number: u32) -> u32 {
+    pub(crate) fn site(&self, number: u32) -> u32 {
         number % self.datacenters.max(2)
     }
 
     /// Converts seconds to gossip intervals.
     #[must_use]
-    pub fn rounds(&self, seconds: f64) -> f64 {
+    pub(crate) fn rounds(&self, seconds: f64) -> f64 {
         seconds / self.interval.as_secs_f64()
     }
 }
@@ -238,7 +238,7 @@ impl From<SetupError> for Unplayable {
 
 /// A simulated cluster of identical nodes, with a record of when they marked each other down or up.
 #[derive(Debug)]
-pub struct Subject {
+pub(crate) struct Subject {
     pub(crate) world: World,
     pub(crate) rng: ChaCha8Rng,
     pub(crate) tally: Tally,

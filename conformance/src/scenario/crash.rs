@@ -30,7 +30,7 @@ impl Crash {
     ///
     /// # Errors
     /// [`Unplayable`] if the setup is invalid or the cluster does not form.
-    pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
+    pub(crate) fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let mut cluster = setup.cluster(clock)?;
         cluster.form(setup, self.warm_up)?;
         let victims = cluster.draw(self.victims.min(setup.nodes.saturating_sub(1)));

@@ -47,7 +47,7 @@ impl Datacenters {
     ///
     /// # Errors
     /// [`Unplayable`] if the setup is invalid or the cluster does not form.
-    pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
+    pub(crate) fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let of = |datacenters| Setup {
             datacenters,
             ..setup.clone()

@@ -41,7 +41,7 @@ impl Fetch {
     ///
     /// # Errors
     /// [`Unplayable`] if the setup is invalid or the cluster does not form.
-    pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
+    pub(crate) fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let mut cluster = setup.cluster(clock)?;
         cluster.form(setup, self.warm_up)?;
         let newcomer = HostId::new(setup.nodes.saturating_sub(1));

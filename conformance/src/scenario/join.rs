@@ -22,7 +22,7 @@ impl Join {
     ///
     /// # Errors
     /// [`Unplayable::Setup`]. A cluster that does not form is reported as null, not as an error.
-    pub fn play(
+    pub(crate) fn play(
         &self,
         setup: &Setup,
         clock: &Clock,

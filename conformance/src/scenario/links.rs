@@ -33,7 +33,7 @@ impl MissingLinks {
     ///
     /// # Errors
     /// [`Unplayable`] if the setup is invalid or the cluster does not form.
-    pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
+    pub(crate) fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let (datacenters, gateways) = match self.links {
             Links::Gateways(gateways) => (setup.datacenters.max(2), narrow(gateways)),
             _ => (setup.datacenters, 0),

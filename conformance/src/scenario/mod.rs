@@ -40,7 +40,8 @@ pub use ageing::Ageing;
 pub use backlog::{Backlog, BacklogCause};
 pub use broadcasts::Broadcasts;
 pub use churn::Churn;
-pub use cluster::{Clock, Setup, Subject, Unplayable};
+pub(crate) use cluster::Subject;
+pub use cluster::{Clock, Setup, Unplayable};
 pub use coordinates::Coordinates;
 pub use crash::Crash;
 pub use datacenters::Datacenters;
@@ -64,7 +65,7 @@ pub use restart::Restart;
 pub use soak::Soak;
 pub use spread::{Place, Spread};
 pub use steady::Steady;
-pub use tally::{Sighting, Tally, Verdict};
+pub use tally::{Tally, Verdict};
 
 // CPU time cannot be measured in a browser.
 #[cfg(not(any(unix, windows)))]

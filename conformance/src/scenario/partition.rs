@@ -37,7 +37,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`Unplayable`] if the setup is invalid or the cluster does not form.
-    pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
+    pub(crate) fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let all = u64::from(setup.nodes);
         let stays = setup.interval.saturating_mul(STABLE_INTERVALS);
         let mut cluster = setup.cluster(clock)?;

@@ -40,7 +40,7 @@ impl Query {
     ///
     /// # Errors
     /// [`Unplayable`] if the setup is invalid or the cluster does not form.
-    pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
+    pub(crate) fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let mut cluster = setup.cluster(clock)?;
         cluster.form(setup, self.warm_up)?;
         let payload = Value::new(vec![b'.'; self.answer]).unwrap_or_default();

@@ -43,7 +43,7 @@ impl Soak {
     ///
     /// # Errors
     /// [`Unplayable`] if the setup is invalid or the cluster does not form.
-    pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
+    pub(crate) fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let mut rng = Seeds::new(setup.seed).rng(Stream::Plan);
         let max = u64::from(setup.nodes.max(MIN_NODES));
         let drawn = between(&mut rng, u64::from(MIN_NODES), max);

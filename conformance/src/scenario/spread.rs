@@ -57,7 +57,7 @@ impl Spread {
     ///
     /// # Errors
     /// [`Unplayable`] if the setup is invalid or the cluster does not form.
-    pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
+    pub(crate) fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let nodes = real(u64::from(setup.nodes));
         let mut cluster = setup.cluster(clock)?;
         cluster.form(setup, self.warm_up)?;

@@ -28,7 +28,7 @@ impl Steady {
     ///
     /// # Errors
     /// [`Unplayable`] if the setup is invalid or the cluster does not form.
-    pub fn play(
+    pub(crate) fn play(
         &self,
         setup: &Setup,
         clock: &Clock,

@@ -6,7 +6,7 @@ use crate::sim::{HostId, Step, Time, World};
 
 /// A record of one node marking another down, or up again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sighting {
+pub(crate) struct Sighting {
     /// The time of the change.
     pub at: Time,
     /// The node that marked the member.
@@ -39,7 +39,7 @@ pub struct Tally {
 
 impl Tally {
     /// Records the events of a step.
-    pub fn note(&mut self, world: &World, step: Step) {
+    pub(crate) fn note(&mut self, world: &World, step: Step) {
         for event in world.events() {
             let (id, generation, cause) = match event {
                 Event::MemberDown { id, generation, .. } => (*id, *generation, None),
@@ -71,18 +71,18 @@ impl Tally {
 
     /// All recorded changes, in chronological order.
     #[must_use]
-    pub fn sightings(&self) -> &[Sighting] {
+    pub(crate) fn sightings(&self) -> &[Sighting] {
         &self.sightings
     }
 
     /// The cases in which a member was marked down although it was alive and reachable.
-    pub fn wrong_downs(&self) -> impl Iterator<Item = &Sighting> {
+    pub(crate) fn wrong_downs(&self) -> impl Iterator<Item = &Sighting> {
         let wrong = |sighting: &&Sighting| sighting.verdict == Verdict::WronglyDown;
         self.sightings.iter().filter(wrong)
     }
 
     /// All cases in which a member was marked down, rightly or not.
-    pub fn downs(&self) -> impl Iterator<Item = &Sighting> {
+    pub(crate) fn downs(&self) -> impl Iterator<Item = &Sighting> {
         let down = |s: &&Sighting| matches!(s.verdict, Verdict::Down | Verdict::WronglyDown);
         self.sightings.iter().filter(down)
     }

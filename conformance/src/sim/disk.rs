@@ -43,7 +43,7 @@ impl Disk {
 
     /// What happens to its latest batches in a crash.
     #[must_use]
-    pub const fn durability(&self) -> Durability {
+    pub(crate) const fn durability(&self) -> Durability {
         self.durability
     }
 

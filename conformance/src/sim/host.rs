@@ -11,7 +11,7 @@ use rand_chacha::ChaCha8Rng;
 use super::arena::Slot;
 use super::disk::Disk;
 use super::hosts::HostId;
-use super::network::{AccessLink, Attachment, Bandwidth, Endpoint, Shape};
+use super::network::{AccessLink, Attachment, Endpoint};
 use super::seeds::between;
 use super::time::{Time, nanos};
 use crate::invariant::Fate;
@@ -296,18 +296,6 @@ impl Host {
         self.attachment.advertised().address()
     }
 
-    /// How it is attached to the network.
-    #[must_use]
-    pub const fn shape(&self) -> Shape {
-        self.attachment.shape()
-    }
-
-    /// The capacity of its link to the network.
-    #[must_use]
-    pub const fn bandwidth(&self) -> Bandwidth {
-        self.link.bandwidth
-    }
-
     /// The number of its location, such as a datacenter. Traffic between sites is counted
     /// separately.
     #[must_use]
@@ -347,13 +335,15 @@ impl Host {
 
     /// The number of times that its process has been started.
     #[must_use]
-    pub const fn starts(&self) -> u32 {
+    #[cfg(feature = "tools")]
+    pub(crate) const fn starts(&self) -> u32 {
         self.starts
     }
 
     /// When its process was last started, if ever.
     #[must_use]
-    pub const fn started(&self) -> Option<Time> {
+    #[cfg(feature = "tools")]
+    pub(crate) const fn started(&self) -> Option<Time> {
         self.started
     }
 

@@ -62,13 +62,15 @@ const WORD: u32 = u64::BITS;
 impl HostSet {
     /// A set with a single host.
     #[must_use]
-    pub fn one(host: HostId) -> Self {
+    #[cfg(any(test, feature = "tools"))]
+    pub(crate) fn one(host: HostId) -> Self {
         core::iter::once(host).collect()
     }
 
     /// All hosts below `count` that are not in this set.
     #[must_use]
-    pub fn others(&self, count: usize) -> Self {
+    #[cfg(any(test, feature = "tools"))]
+    pub(crate) fn others(&self, count: usize) -> Self {
         (0..count)
             .map(HostId::at)
             .filter(|&host| !self.contains(host))

@@ -266,6 +266,7 @@ impl Inspector {
     }
 
     /// Whether a node last reported a member as down.
+    #[cfg(feature = "tools")]
     pub(crate) fn has_reported_down(&self, by: NodeId, about: NodeId) -> bool {
         let doubts = self.doubts.get(&by);
         doubts.and_then(|doubts| doubts.get(&about)) == Some(&Doubt::Down)

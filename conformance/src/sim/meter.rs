@@ -69,6 +69,7 @@ impl Marker {
         is_marked
     }
 
+    #[cfg(feature = "tools")]
     pub(crate) const fn datagrams(&self) -> u64 {
         self.datagrams
     }

@@ -41,6 +41,7 @@ mod inspector;
 mod meter;
 pub mod network;
 mod parcels;
+#[cfg(feature = "tools")]
 mod pending_detection;
 mod queue;
 pub(crate) mod seed_offset;
@@ -60,7 +61,8 @@ pub use hosts::{HostId, HostSet};
 pub use inspector::{Doubt, Finding, Scrutiny};
 pub use meter::{Meter, Metering};
 pub use network::Network;
-pub use pending_detection::PendingDetection;
+#[cfg(feature = "tools")]
+pub(crate) use pending_detection::PendingDetection;
 pub use seed_offset::{seed_offset, with_seed_offset};
 pub use seeds::{Seeds, Stream};
 #[cfg(feature = "tools")]

@@ -9,7 +9,7 @@ use super::world::{Step, World};
 
 /// The nodes that consider a crashed member up and have not yet reported it as down.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PendingDetection {
+pub(crate) struct PendingDetection {
     about: NodeId,
     by: Vec<HostId>,
 }
@@ -24,7 +24,7 @@ impl PendingDetection {
     /// - have not already reported it as down. Such a report stands while a node still doubts that
     ///   the member has recovered.
     #[must_use]
-    pub fn of(world: &World, victim: HostId, settled: Duration) -> Self {
+    pub(crate) fn of(world: &World, victim: HostId, settled: Duration) -> Self {
         let about = world.host(victim).node_id();
         let now = world.now();
         let others = world.hosts().iter().filter(|host| host.id() != victim);
@@ -43,7 +43,7 @@ impl PendingDetection {
     }
 
     /// Processes the events of a step. Returns whether they are a node's first report of the crash.
-    pub fn observe(&mut self, world: &World, step: Step) -> bool {
+    pub(crate) fn observe(&mut self, world: &World, step: Step) -> bool {
         let Some(at) = self.by.iter().position(|host| *host == step.host) else {
             return false;
         };
@@ -67,7 +67,7 @@ impl PendingDetection {
 
     /// The nodes that have not reported the crash yet.
     #[must_use]
-    pub fn by(&self) -> &[HostId] {
+    pub(crate) fn by(&self) -> &[HostId] {
         &self.by
     }
 
@@ -75,7 +75,7 @@ impl PendingDetection {
     /// member has been marked down and recovered before. Each such recovery after the first doubles
     /// it, up to 4 (rule F43).
     #[must_use]
-    pub fn timeout_factor(&self, world: &World) -> u32 {
+    pub(crate) fn timeout_factor(&self, world: &World) -> u32 {
         match self.flaps(world) {
             0 | 1 => 1,
             2 => 2,
@@ -86,7 +86,7 @@ impl PendingDetection {
     /// How often the member has been marked down and recovered: the highest count among the nodes
     /// that have yet to report the crash.
     #[must_use]
-    pub fn flaps(&self, world: &World) -> u16 {
+    pub(crate) fn flaps(&self, world: &World) -> u16 {
         let nodes = self.by.iter().filter_map(|host| world.host(*host).node());
         let flaps = nodes.filter_map(|node| Some(node.member(self.about)?.flaps()));
         flaps.max().unwrap_or(0)
@@ -94,7 +94,7 @@ impl PendingDetection {
 
     /// The crashed member.
     #[must_use]
-    pub const fn about(&self) -> NodeId {
+    pub(crate) const fn about(&self) -> NodeId {
         self.about
     }
 }

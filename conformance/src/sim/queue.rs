@@ -49,10 +49,6 @@ impl Queue {
         }
         self.heap.pop().map(|Reverse(key)| (key.at, key.due))
     }
-
-    pub(crate) fn len(&self) -> usize {
-        self.heap.len()
-    }
 }
 
 #[cfg(test)]

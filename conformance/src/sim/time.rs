@@ -18,7 +18,7 @@ impl Time {
     /// The start of the simulation.
     pub const START: Self = Self(0);
     /// A time after every event.
-    pub const NEVER: Self = Self(u64::MAX);
+    pub(crate) const NEVER: Self = Self(u64::MAX);
 
     /// The point `nanos` nanoseconds after the start.
     #[must_use]

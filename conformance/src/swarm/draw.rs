@@ -359,14 +359,4 @@ mod tests {
             assert_eq!(pauses, count(|a| matches!(a, Action::Resume(_))));
         }
     }
-
-    #[test]
-    fn removing_an_episode_does_not_change_the_others() {
-        let mut trials = (0..).map(Trial::draw);
-        let trial = trials.find(|it| it.episodes.len() > 1).unwrap();
-        let numbers = trial.numbers();
-        let kept: Vec<usize> = numbers.iter().copied().skip(1).collect();
-        assert_eq!(trial.only(&kept).episodes[..], trial.episodes[1..]);
-        assert_eq!(trial.only(&kept).ends, trial.ends);
-    }
 }

@@ -56,7 +56,7 @@ pub enum Recording {
 impl Failure {
     /// Whether two failures are of the same kind, which shrinking must preserve.
     #[must_use]
-    pub fn resembles(&self, other: &Self) -> bool {
+    pub(crate) fn resembles(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Panic(one), Self::Panic(other)) => one == other,
             (Self::Violations(one), Self::Violations(other)) => {

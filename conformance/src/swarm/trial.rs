@@ -121,19 +121,9 @@ impl Trial {
         self.impaired_crash.is_some()
     }
 
-    /// The same trial with only these episodes. Its end time is unchanged.
-    #[must_use]
-    pub fn only(&self, numbers: &[usize]) -> Self {
-        let mut trial = self.clone();
-        trial
-            .episodes
-            .retain(|episode| numbers.contains(&episode.number));
-        trial
-    }
-
     /// The configuration of a host.
     #[must_use]
-    pub fn config_of(&self, host: usize) -> Config {
+    pub(crate) fn config_of(&self, host: usize) -> Config {
         let mut config = self.config.clone();
         let place = self.places.get(host).copied().unwrap_or(0);
         // The first datacenter is unnamed.
@@ -218,7 +208,7 @@ impl Trial {
 
     /// The numbers of its episodes.
     #[must_use]
-    pub fn numbers(&self) -> Vec<usize> {
+    pub(crate) fn numbers(&self) -> Vec<usize> {
         self.episodes.iter().map(|episode| episode.number).collect()
     }
 

@@ -1,4 +1,14 @@
 //! Nodes that are connected directly, without a simulated network.
+//!
+//! A [`Loopback`] delivers forged datagrams to a node. [`forge`](crate::forge) builds them.
+//!
+//! ```
+//! use conformance::testkit::{Loopback, forger};
+//!
+//! let mut loopback = Loopback::formed(3, |_| {});
+//! let answers = loopback.forge(&forger().ping(7));
+//! assert_eq!(answers.len(), 1, "a ping is answered");
+//! ```
 
 use core::net::SocketAddr;
 use core::time::Duration;

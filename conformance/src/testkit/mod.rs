@@ -1,14 +1,7 @@
 //! Clusters for tests, in virtual time and without sockets, threads or sleeps.
 //!
-//! There are two kinds of cluster:
-//!
-//! | | [`Cluster`] | [`Loopback`] |
-//! |---|---|---|
-//! | Network | Delay, loss, partitions, corruption | Instant delivery |
-//! | Clocks and processes | Start, crash, pause, clock step, new address | Start and stop |
-//! | Checks | Invariants after every step | Only the test's own |
-//! | Forged datagrams | From an unused address | From a peer that can receive replies |
-//! | Use it for | Cluster behaviour | One node's response to one datagram |
+//! A [`Cluster`] runs bare nodes on a network with delay, loss, partitions and corruption. Its
+//! processes can crash, pause, step their clocks and change their addresses.
 //!
 //! Nodes are numbered from 0. One seed determines the whole run, so failures are reproducible.
 //!
@@ -44,18 +37,6 @@
 //! otherwise. [`assert_converged`](Cluster::assert_converged) also checks that all views agree with
 //! each other and with the ground truth. Call it after all faults have ended and updates have had
 //! time to spread.
-//!
-//! # Forged input
-//!
-//! A [`Loopback`] delivers forged datagrams to a node. [`forge`](crate::forge) builds them.
-//!
-//! ```
-//! use conformance::testkit::{Loopback, forger};
-//!
-//! let mut loopback = Loopback::formed(3, |_| {});
-//! let answers = loopback.forge(&forger().ping(7));
-//! assert_eq!(answers.len(), 1, "a ping is answered");
-//! ```
 
 mod cluster;
 mod loopback;
@@ -67,9 +48,11 @@ use core::time::Duration;
 use gossip_core::{Key, Value};
 
 pub use cluster::{Cluster, RecordedEvent, host, hosts};
+#[doc(hidden)]
 pub use loopback::{
     FORGER, FORGER_ADDRESS, Loopback, RecordedDatagram, WALL, address, echo, forger, stamp,
 };
+#[doc(hidden)]
 pub use namespace::in_namespace;
 pub use options::Options;
 #[cfg(feature = "service")]

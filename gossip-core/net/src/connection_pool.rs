@@ -25,8 +25,7 @@ mod timers;
 
 pub use action::{Action, CloseReason, ConnectionId, Route};
 pub use frame::{
-    Decoder, Frame, MAX_PAYLOAD_BYTES, Preamble, STREAM_MAGIC, StreamError, encode_datagram,
-    preamble,
+    Decoder, Frame, MAX_PAYLOAD_BYTES, Preamble, StreamError, encode_datagram, preamble,
 };
 pub use gossip_core::adapter::{StreamLimits, StreamStatistics};
 pub use pool::{Mode, Options, Pool};

@@ -10,7 +10,7 @@ use crate::node::Node;
 /// Measures the time from a change in a node's member table until a gossip exchange finds a peer
 /// with the same table, and the time since the last such exchange.
 #[derive(Debug, Default)]
-pub struct Convergence {
+pub(crate) struct Convergence {
     /// The hash of the member table at the previous sample.
     hash: u128,
     /// The number of exchanges that had found equal tables at the previous sample.
@@ -24,8 +24,8 @@ pub struct Convergence {
 }
 
 impl Convergence {
-    /// Samples the node in O(1). An adapter calls this in every turn of its event loop.
-    pub fn look(&mut self, now: Instant, node: &Node) {
+    /// Samples the node in O(1). The driver calls this in every turn of the event loop.
+    pub(crate) fn look(&mut self, now: Instant, node: &Node) {
         self.compare(
             now,
             node.table_hash(),
@@ -37,7 +37,7 @@ impl Convergence {
     /// The convergence times so far. Changes between two exchanges that found equal tables count
     /// once, from the first change.
     #[must_use]
-    pub const fn times(&self) -> Durations {
+    pub(crate) const fn times(&self) -> Durations {
         self.times
     }
 
@@ -63,7 +63,7 @@ impl Convergence {
 
     /// The time since an exchange last found equal tables, or zero if there is no live peer.
     #[must_use]
-    pub fn unsettled(&self, now: Instant) -> Duration {
+    pub(crate) fn unsettled(&self, now: Instant) -> Duration {
         let settled = self.settled.map(|at| now - at);
         settled.unwrap_or_default()
     }

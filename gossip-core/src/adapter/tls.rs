@@ -118,7 +118,7 @@ pub enum TlsCause {
 
 impl TlsCause {
     /// All causes.
-    pub const ALL: &[Self] = &[
+    pub(crate) const ALL: &[Self] = &[
         Self::Expired,
         Self::NotYetValid,
         Self::WrongCa,

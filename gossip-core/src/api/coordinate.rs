@@ -25,7 +25,7 @@ pub struct Coordinate {
 
 impl Coordinate {
     /// The length of [`Coordinate::to_bytes`].
-    pub const ENCODED_LEN: usize = 4 * (DIMENSIONS + 1);
+    pub(crate) const ENCODED_LEN: usize = 4 * (DIMENSIONS + 1);
 
     /// Creates a coordinate from microseconds. `None` if a component is out of range.
     pub(crate) fn from_micros(position: [i32; DIMENSIONS], height: i32) -> Option<Self> {
@@ -63,7 +63,7 @@ impl Coordinate {
 
     /// The wire encoding: the position and then the height, as little-endian `i32` microseconds.
     #[must_use]
-    pub fn to_bytes(&self) -> [u8; Self::ENCODED_LEN] {
+    pub(crate) fn to_bytes(self) -> [u8; Self::ENCODED_LEN] {
         let mut bytes = [0; Self::ENCODED_LEN];
         let components = self.position.iter().chain([&self.height]);
         for (chunk, component) in bytes.as_chunks_mut().0.iter_mut().zip(components) {
@@ -75,7 +75,7 @@ impl Coordinate {
     /// Decodes [`Coordinate::to_bytes`], ignoring bytes that a later release may append. `None` if
     /// the input is too short, the height is negative, or a component exceeds 10 s.
     #[must_use]
-    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (position, rest) = bytes.as_chunks().0.split_first_chunk::<DIMENSIONS>()?;
         let height = i32::from_le_bytes(*rest.first()?);
         Self::from_micros(position.map(i32::from_le_bytes), height)

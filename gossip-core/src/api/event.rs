@@ -641,7 +641,7 @@ pub enum ClockDeviation {
 impl ClockDeviation {
     /// Converts an offset in milliseconds. Positive is ahead, negative is behind.
     #[must_use]
-    pub const fn of(ahead_ms: i64) -> Self {
+    pub(crate) const fn of(ahead_ms: i64) -> Self {
         let by = Duration::from_millis(ahead_ms.unsigned_abs());
         if ahead_ms < 0 {
             Self::Behind(by)

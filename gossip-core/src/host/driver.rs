@@ -90,7 +90,7 @@ impl Driver {
     }
 
     /// Records the loop's lag, runs the node's expired timers and applies resolved seeds.
-    pub fn begin_turn(&mut self) {
+    pub(crate) fn begin_turn(&mut self) {
         let mut state = self.host.lock();
         state.needs_turn = false;
         state.coalescer.begin_turn();
@@ -118,7 +118,7 @@ impl Driver {
     }
 
     /// Moves the node's datagrams to `outbound`, until the node has no more or the batch is full.
-    pub fn poll_transmit(&mut self, outbound: &mut Datagrams) {
+    pub(crate) fn poll_transmit(&mut self, outbound: &mut Datagrams) {
         let mut state = self.host.lock();
         let now = state.now();
         collect(now, &mut state, &mut self.send_buffer, outbound);
@@ -126,7 +126,7 @@ impl Driver {
 
     /// Passes at most `limit` datagrams to the node, and adds its replies to `outbound`. It stops
     /// early when the replies fill the batch, and returns the number handled.
-    pub fn handle_datagrams(
+    pub(crate) fn handle_datagrams(
         &mut self,
         inbound: &Datagrams,
         limit: usize,
@@ -153,14 +153,14 @@ impl Driver {
     }
 
     /// Reports that traffic to `to` was refused. The node accepts the socket's form of the address.
-    pub fn handle_refusal(&self, to: SocketAddr) {
+    pub(crate) fn handle_refusal(&self, to: SocketAddr) {
         let mut state = self.host.lock();
         let now = state.now();
         state.node.handle_refusal(now, to);
     }
 
     /// Counts and logs a datagram that could not be sent.
-    pub fn handle_send_error(&self, to: SocketAddr, error: &io::Error) {
+    pub(crate) fn handle_send_error(&self, to: SocketAddr, error: &io::Error) {
         let state = &mut *self.host.lock();
         state.faults.send = state.faults.send.saturating_add(1);
         log_limited!(warn, state.node.logger(), state.last_turn, "socket", "send failed",
@@ -168,7 +168,7 @@ impl Driver {
     }
 
     /// Counts and logs a failed receive.
-    pub fn handle_receive_error(&self, error: &io::Error) {
+    pub(crate) fn handle_receive_error(&self, error: &io::Error) {
         let state = &mut *self.host.lock();
         state.faults.receive = state.faults.receive.saturating_add(1);
         log_limited!(warn, state.node.logger(), state.last_turn, "socket", "receive failed",
@@ -176,7 +176,7 @@ impl Driver {
     }
 
     /// Counts and logs a report that an earlier datagram was not delivered.
-    pub fn handle_icmp_error(&self, error: &io::Error) {
+    pub(crate) fn handle_icmp_error(&self, error: &io::Error) {
         let state = &mut *self.host.lock();
         state.faults.receive = state.faults.receive.saturating_add(1);
         log!(debug, state.node.logger(), "socket", "received an ICMP error", error = %error);
@@ -184,12 +184,12 @@ impl Driver {
 
     /// Whether the node has not been stopped. It may have left.
     #[must_use]
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.host.is_running()
     }
 
     /// Hands changes to the store, wakes waiters and computes the next timeout.
-    pub fn end_turn(&mut self) -> Next {
+    pub(crate) fn end_turn(&mut self) -> Next {
         let mut guard = self.host.lock();
         let state = &mut *guard;
         let now = state.now();
@@ -225,7 +225,7 @@ impl Driver {
 
     /// Returns `Ready` if a handle has given the event loop work since `begin_turn`. Otherwise
     /// `waker` is woken when one does.
-    pub fn poll_work(&self, waker: &Waker) -> Poll<()> {
+    pub(crate) fn poll_work(&self, waker: &Waker) -> Poll<()> {
         self.waiter.poll(waker, |state| match state.needs_turn {
             true => Poll::Ready(()),
             false => Poll::Pending,
@@ -234,12 +234,12 @@ impl Driver {
 
     /// Whether [`finish`](Self::finish) blocks on the disk.
     #[must_use]
-    pub fn has_store(&self) -> bool {
+    pub(crate) fn has_store(&self) -> bool {
         self.host.lock().store.is_some()
     }
 
     /// Saves the remaining changes, closes the store, and ends the node with the loop's `outcome`.
-    pub fn finish(self, outcome: io::Result<()>) {
+    pub(crate) fn finish(self, outcome: io::Result<()>) {
         // Stopping comes first, so that no write is accepted after the last batch.
         self.host.stop();
         let _ = self.host.begin_flush();

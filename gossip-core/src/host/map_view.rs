@@ -124,6 +124,13 @@ impl<'a> MapView<'a> {
         Ok(self.host.delete(Key::new(key.as_ref())?)?)
     }
 
+    /// Whether a key was deleted or has expired, as opposed to never written. See
+    /// [`Node::is_deleted`](crate::Node::is_deleted).
+    #[must_use]
+    pub fn is_deleted(&self, key: impl AsRef<str>) -> bool {
+        Key::new(key.as_ref()).is_ok_and(|key| self.host.read_map(|node| node.is_deleted(&key)))
+    }
+
     /// The values of several keys at one instant, in the order of `keys`.
     #[must_use]
     #[doc(alias = "mget")]
@@ -274,9 +281,7 @@ pub struct Counter<'a> {
 }
 
 impl<'a> Counter<'a> {
-    /// For `MapView::counter`. Not covered by the compatibility promise.
-    #[doc(hidden)]
-    pub fn new(host: &'a Host, key: &str) -> Self {
+    fn new(host: &'a Host, key: &str) -> Self {
         let key = Key::new(key);
         Self { host, key }
     }

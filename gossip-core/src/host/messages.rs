@@ -58,7 +58,7 @@ impl Drop for Messages {
 
 /// An acknowledged message in flight. Dropping this discards its outcome.
 #[derive(Debug)]
-pub struct SendWait {
+pub(crate) struct SendWait {
     waiter: Waiter,
     message: MessageId,
 }
@@ -68,7 +68,7 @@ impl SendWait {
     ///
     /// # Errors
     /// The message was not confirmed, or the node has stopped.
-    pub async fn outcome(&self) -> Result<(), SendError> {
+    pub(crate) async fn outcome(&self) -> Result<(), SendError> {
         let check = |state: &mut State| match state.router.send_outcome(self.message) {
             Some(outcome) => Poll::Ready(outcome.map_err(SendError::from)),
             None if state.has_ended() => Poll::Ready(Err(CommandError::Stopped.into())),
@@ -128,7 +128,7 @@ impl Host {
     ///
     /// # Errors
     /// An argument is invalid, or the node refuses the command.
-    pub fn begin_send(
+    pub(crate) fn begin_send(
         &self,
         to: NodeId,
         topic: &str,

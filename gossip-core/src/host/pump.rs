@@ -45,8 +45,8 @@ pub(super) const FINAL_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// the number.
 const WSAENETRESET: i32 = 10052;
 
-/// Everything that an event loop does apart from waiting. The loop calls [`turn`](Self::turn),
-/// waits for the waker or the timeout, and repeats. Then it calls [`finish`](Self::finish).
+/// Everything that an event loop does apart from waiting. The loop calls `turn`,
+/// waits for the waker or the timeout, and repeats. Then it calls `finish`.
 pub struct Pump {
     // The transport is dropped first, so that its address is free when the node has ended.
     pub(super) transport: Box<dyn Transport>,
@@ -102,7 +102,7 @@ impl Pump {
     ///
     /// # Errors
     /// The transport is lost, and the loop must exit.
-    pub fn turn(&mut self, cx: &mut Context<'_>) -> io::Result<Next> {
+    pub(crate) fn turn(&mut self, cx: &mut Context<'_>) -> io::Result<Next> {
         if let Some(deadline) = self.flush_deadline {
             return Ok(self.flush(cx, deadline));
         }
@@ -134,12 +134,12 @@ impl Pump {
 
     /// Whether [`finish`](Self::finish) blocks on the disk.
     #[must_use]
-    pub fn has_store(&self) -> bool {
+    pub(crate) fn has_store(&self) -> bool {
         self.driver.has_store()
     }
 
     /// Closes the transport and the store, and ends the node with the loop's `outcome`.
-    pub fn finish(self, outcome: io::Result<()>) {
+    pub(crate) fn finish(self, outcome: io::Result<()>) {
         drop(self.transport);
         self.driver.finish(outcome);
     }

@@ -31,9 +31,7 @@ pub struct SharedSet<'a> {
 }
 
 impl<'a> SharedSet<'a> {
-    /// For `MapView::shared_set`. Not covered by the compatibility promise.
-    #[doc(hidden)]
-    pub fn new(host: &'a Host, name: &str) -> Self {
+    pub(super) fn new(host: &'a Host, name: &str) -> Self {
         Self {
             host,
             prefix: format!("{name}{SET_SEPARATOR}"),

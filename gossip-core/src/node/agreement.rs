@@ -1,8 +1,10 @@
 //! The read API for agreement on an attribute.
 
 use super::machine::Node;
+#[cfg(any(test, feature = "std"))]
 use crate::api::command::{CommandError, check_small};
 use crate::base::key_value::Key;
+#[cfg(any(test, feature = "std"))]
 use crate::protocol::local::Standing;
 use crate::protocol::local::agreement::{Agreement, agreement};
 
@@ -24,13 +26,14 @@ impl Node {
     }
 
     /// Makes [`Node::has_agreement`] O(1) for this attribute until a matching call of
-    /// [`Node::end_wait`]. An adapter calls it while a caller waits for agreement. It causes no
+    /// [`Node::end_wait`]. The host calls it while a caller waits for agreement. It causes no
     /// events.
     ///
     /// # Errors
     /// [`CommandError::TooManyWatched`], since the attribute counts as watched, or
     /// [`CommandError::Left`].
-    pub fn begin_wait(&mut self, key: &Key) -> Result<(), CommandError> {
+    #[cfg(any(test, feature = "std"))]
+    pub(crate) fn begin_wait(&mut self, key: &Key) -> Result<(), CommandError> {
         if matches!(self.local.standing(), Standing::Leaving | Standing::Left) {
             return Err(CommandError::Left);
         }
@@ -41,7 +44,8 @@ impl Node {
     }
 
     /// Ends a wait that [`Node::begin_wait`] started.
-    pub fn end_wait(&mut self, key: &Key) {
+    #[cfg(feature = "std")]
+    pub(crate) fn end_wait(&mut self, key: &Key) {
         self.local.watches.end_wait(&mut self.members, key);
     }
 }

@@ -218,7 +218,7 @@ impl Store {
     }
 
     /// Queues a batch after all earlier ones and returns its number. Never blocks on the disk.
-    pub fn append(&self, batch: StoreBatch) -> u64 {
+    pub(crate) fn append(&self, batch: StoreBatch) -> u64 {
         self.writer.append(batch)
     }
 

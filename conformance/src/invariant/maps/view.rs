@@ -48,13 +48,13 @@ pub struct Held {
 impl Held {
     /// The write's unique id.
     #[must_use]
-    pub const fn dot(&self) -> (Origin, u64) {
+    pub(crate) const fn dot(&self) -> (Origin, u64) {
         (self.origin, self.version)
     }
 
     /// The writes that a node holds for a key.
     #[must_use]
-    pub fn of(node: &Node, key: &Key) -> Vec<Self> {
+    pub(crate) fn of(node: &Node, key: &Key) -> Vec<Self> {
         let key = key.as_str().as_bytes();
         let held = node.map().held().filter(|(_, write)| write.key == key);
         held.map(|(origin, write)| Self::new(origin, &write))
@@ -81,7 +81,7 @@ impl Held {
 impl MapView {
     /// Takes a snapshot of a node's map.
     #[must_use]
-    pub fn of(node: &Node) -> Self {
+    pub(crate) fn of(node: &Node) -> Self {
         let map = node.map();
         let read = |(key, _): (&str, _)| {
             let parsed = Key::new(key).ok()?;
@@ -168,7 +168,7 @@ impl MapView {
     /// Checks that two live nodes know the same writes and read the same values. Call this once the
     /// cluster has converged.
     #[must_use]
-    pub fn compare(&self, other: &Self) -> Option<Violation> {
+    pub(crate) fn compare(&self, other: &Self) -> Option<Violation> {
         let viewer = other.viewer;
         if self.summary != other.summary {
             return Some(MapViolation::Differs { other: viewer }.into());

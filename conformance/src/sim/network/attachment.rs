@@ -47,10 +47,6 @@ impl Attachment {
         }
     }
 
-    pub(crate) const fn shape(&self) -> Shape {
-        self.shape
-    }
-
     pub(crate) fn set_shape(&mut self, shape: Shape) {
         self.shape = shape;
         self.rebind();

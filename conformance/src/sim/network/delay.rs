@@ -21,7 +21,7 @@ pub struct Delay {
 /// A heavy tail of additional delay, with a truncated Pareto distribution.
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[cfg_attr(feature = "tools", derive(serde::Serialize, serde::Deserialize))]
-pub struct Tail {
+pub(crate) struct Tail {
     /// The probability that a datagram is in the tail.
     pub probability: f64,
     /// The minimum additional delay.
@@ -53,14 +53,16 @@ impl Delay {
 
     /// Adds a heavy tail.
     #[must_use]
-    pub const fn with_tail(mut self, tail: Tail) -> Self {
+    #[cfg(any(test, feature = "tools"))]
+    pub(crate) const fn with_tail(mut self, tail: Tail) -> Self {
         self.tail = Some(tail);
         self
     }
 
     /// The maximum delay.
     #[must_use]
-    pub fn longest(&self) -> Duration {
+    #[cfg(feature = "tools")]
+    pub(crate) fn longest(&self) -> Duration {
         Duration::from_nanos(self.high) + self.tail.map_or(Duration::ZERO, |tail| tail.most)
     }
 

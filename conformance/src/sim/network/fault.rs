@@ -73,7 +73,7 @@ pub enum Effect {
 impl Scope {
     /// Whether a datagram between these hosts is affected.
     #[must_use]
-    pub fn covers(&self, from: HostId, to: HostId) -> bool {
+    pub(crate) fn covers(&self, from: HostId, to: HostId) -> bool {
         match self {
             Self::Everywhere => true,
             Self::From(set) => set.contains(from),

@@ -2,8 +2,11 @@
 
 use core::fmt;
 
+#[cfg(feature = "tools")]
 use super::fault::{Effect, Fault, Scope};
+#[cfg(feature = "tools")]
 use crate::sim::hosts::{HostId, HostSet};
+#[cfg(feature = "tools")]
 use crate::sim::seeds::{Seeds, Stream, chance, pick};
 
 /// A constant pattern of broken links between hosts.
@@ -44,7 +47,13 @@ impl Links {
     /// The faults for this pattern among `hosts` hosts, one per sender. `site` maps a host to its
     /// site.
     #[must_use]
-    pub fn faults(self, hosts: usize, site: impl Fn(usize) -> u32, seeds: Seeds) -> Vec<Fault> {
+    #[cfg(feature = "tools")]
+    pub(crate) fn faults(
+        self,
+        hosts: usize,
+        site: impl Fn(usize) -> u32,
+        seeds: Seeds,
+    ) -> Vec<Fault> {
         let rng = &mut seeds.rng(Stream::Links);
         let one = pick(rng, hosts);
         let other = (one + 1 + pick(rng, hosts.saturating_sub(1))) % hosts.max(1);

@@ -27,9 +27,11 @@ use bandwidth::TransmitQueue;
 pub use bursts::Bursts;
 use bursts::LinkState;
 pub(crate) use damage::Damage;
+pub use delay::Delay;
+#[cfg(feature = "tools")]
+pub(crate) use delay::Tail;
 #[cfg(feature = "tools")]
 pub(crate) use delay::exponential;
-pub use delay::{Delay, Tail};
 pub(crate) use endpoint::Endpoint;
 pub use fault::{Effect, Fault, Scope};
 pub use links::{Links, PATTERNS};
@@ -147,13 +149,13 @@ impl Network {
     }
 
     /// Sets which hosts have a route to each other.
-    pub fn set_topology(&mut self, topology: Topology) {
+    pub(crate) fn set_topology(&mut self, topology: Topology) {
         self.topology = topology;
     }
 
     /// The routes that exist without any fault.
     #[must_use]
-    pub const fn topology(&self) -> &Topology {
+    pub(crate) const fn topology(&self) -> &Topology {
         &self.topology
     }
 
@@ -174,7 +176,7 @@ impl Network {
     }
 
     /// Removes a fault.
-    pub fn remove_fault(&mut self, id: FaultId) {
+    pub(crate) fn remove_fault(&mut self, id: FaultId) {
         self.faults.retain(|active| active.id != id);
     }
 
@@ -196,15 +198,9 @@ impl Network {
 
     /// Whether a fault has such a high loss rate that exchanges rarely succeed.
     #[must_use]
-    pub fn loses_most(&self) -> bool {
+    pub(crate) fn loses_most(&self) -> bool {
         let mut effects = self.faults.iter().map(|active| &active.fault.effect);
         effects.any(|effect| matches!(effect, Effect::Loss(share) if *share >= 0.9))
-    }
-
-    /// The base delay, without faults.
-    #[must_use]
-    pub fn delay(&self) -> Delay {
-        self.delay
     }
 
     /// Draws a datagram's delay and applies the faults that cover it.

@@ -34,7 +34,7 @@ impl Topology {
 
     /// The site of a host.
     #[must_use]
-    pub fn site(&self, host: HostId) -> u32 {
+    pub(crate) fn site(&self, host: HostId) -> u32 {
         self.sites.get(host.position()).copied().unwrap_or(0)
     }
 
@@ -52,7 +52,7 @@ impl Topology {
 
     /// Whether two hosts can exchange traffic. A route always works in both directions.
     #[must_use]
-    pub fn has_route(&self, one: HostId, other: HostId) -> bool {
+    pub(crate) fn has_route(&self, one: HostId, other: HostId) -> bool {
         self.site(one) == self.site(other) || (self.may_cross(one) && self.may_cross(other))
     }
 

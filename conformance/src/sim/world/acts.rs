@@ -175,6 +175,7 @@ impl World {
 
     /// Sets whether [`Action::Pause`] puts this host to sleep: its monotonic clock stops while its
     /// wall clock runs, and datagrams for it are lost.
+    #[doc(hidden)]
     pub fn set_sleeps(&mut self, id: HostId, sleeps: bool) {
         if let Some(host) = self.host_mut(id) {
             host.sleeps = sleeps;
@@ -191,6 +192,7 @@ impl World {
 
     /// Moves each turn of a host to a random time within its [period](Self::set_turn_period), as on
     /// an overloaded machine. The gaps then range from nothing to two periods.
+    #[doc(hidden)]
     pub fn set_irregular_turns(&mut self, id: HostId, is_irregular: bool) {
         if let Some(host) = self.host_mut(id) {
             host.has_irregular_turns = is_irregular;
@@ -271,7 +273,8 @@ impl World {
     }
 
     /// Sets whether a host calls [`Node::enable_large_datagrams`], from its next start on.
-    pub fn set_large_datagrams(&mut self, id: HostId, is_enabled: bool) {
+    #[cfg(feature = "tools")]
+    pub(crate) fn set_large_datagrams(&mut self, id: HostId, is_enabled: bool) {
         if let Some(host) = self.host_mut(id) {
             host.large_datagrams = is_enabled;
         }
@@ -279,6 +282,7 @@ impl World {
 
     /// Reverts a running host to its state in `snapshot`, a world that has had the same history up to
     /// an earlier time. Its monotonic clock goes back too, and its wall clock until it is next set.
+    #[doc(hidden)]
     pub fn revert(&mut self, id: HostId, mut snapshot: Self) {
         let (elapsed, at) = (self.now.since(snapshot.now), id.position());
         let (Some(host), Some(saved)) = (self.hosts.get_mut(at), snapshot.hosts.get_mut(at)) else {
@@ -297,6 +301,7 @@ impl World {
     }
 
     /// Calls a method that has no command, as one step. Returns `None` if the node is not running.
+    #[doc(hidden)]
     pub fn call<T>(
         &mut self,
         id: HostId,

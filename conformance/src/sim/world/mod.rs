@@ -161,7 +161,7 @@ impl World {
     }
 
     /// Gives a host a disk, which its node uses from its next start.
-    pub fn equip(&mut self, id: HostId, disk: Disk) {
+    pub(crate) fn equip(&mut self, id: HostId, disk: Disk) {
         if let Some(host) = self.host_mut(id) {
             host.disk = Some(disk);
         }
@@ -169,20 +169,21 @@ impl World {
 
     /// Changes how a host is attached to the network. If that changes the IP version of its
     /// advertised address, a running node does not notice.
-    pub fn set_shape(&mut self, id: HostId, shape: Shape) {
+    pub(crate) fn set_shape(&mut self, id: HostId, shape: Shape) {
         if let Some(host) = self.host_mut(id) {
             host.attachment.set_shape(shape);
         }
     }
 
     /// Sets the capacity of a host's link. Datagrams that are already queued keep their times.
-    pub fn set_bandwidth(&mut self, id: HostId, bandwidth: Bandwidth) {
+    pub(crate) fn set_bandwidth(&mut self, id: HostId, bandwidth: Bandwidth) {
         if let Some(host) = self.host_mut(id) {
             host.link.bandwidth = bandwidth;
         }
     }
 
     /// Makes the NAT of a host replace all its mappings now.
+    #[doc(hidden)]
     pub fn rebind(&mut self, id: HostId) {
         if let Some(host) = self.host_mut(id) {
             host.attachment.rebind();
@@ -191,7 +192,7 @@ impl World {
 
     /// Makes a host's DNS answers stale. A process that starts before `until` has dead addresses
     /// as seeds, and gets the configured ones through [`Command::SetSeeds`] at that time.
-    pub fn set_stale_dns(&mut self, id: HostId, until: Time) {
+    pub(crate) fn set_stale_dns(&mut self, id: HostId, until: Time) {
         if let Some(host) = self.host_mut(id) {
             host.stale_dns_until = until;
         }
@@ -213,6 +214,7 @@ impl World {
 
     /// All hosts, in the order in which they were added.
     #[must_use]
+    #[doc(hidden)]
     pub fn hosts(&self) -> &[Host] {
         &self.hosts
     }
@@ -230,7 +232,7 @@ impl World {
 
     /// The host of a node.
     #[must_use]
-    pub fn host_of(&self, id: NodeId) -> Option<HostId> {
+    pub(crate) fn host_of(&self, id: NodeId) -> Option<HostId> {
         self.ids.get(&id).copied()
     }
 
@@ -248,22 +250,26 @@ impl World {
 
     /// The datagrams sent in the last step, except those to unused addresses.
     #[must_use]
+    #[doc(hidden)]
     pub fn sent(&self) -> &[Sent] {
         &self.outputs.sent
     }
 
     /// The violations found so far.
     #[must_use]
+    #[doc(hidden)]
     pub fn findings(&self) -> &[Finding] {
         self.inspector.findings()
     }
 
     /// The members that a node suspects or has marked down, according to its events.
+    #[doc(hidden)]
     pub fn doubted_by(&self, by: NodeId) -> impl Iterator<Item = (NodeId, Doubt)> + '_ {
         self.inspector.doubts(by)
     }
 
     /// Whether a node last reported a member as down.
+    #[cfg(feature = "tools")]
     pub(crate) fn has_reported_down(&self, by: NodeId, about: NodeId) -> bool {
         self.inspector.has_reported_down(by, about)
     }
@@ -280,12 +286,14 @@ impl World {
     }
 
     /// Sets which invariants are checked after each step.
+    #[doc(hidden)]
     pub fn set_scrutiny(&mut self, scrutiny: Scrutiny) {
         self.inspector.set_scrutiny(scrutiny);
     }
 
     /// Sets how applications answer queries; `None` disables answers. By default, they answer
     /// immediately with an empty payload.
+    #[doc(hidden)]
     pub fn set_answers(&mut self, answers: Option<Answers>) {
         self.answers = answers;
     }
@@ -304,17 +312,13 @@ impl World {
 
     /// The number of inputs that nodes have handled.
     #[must_use]
+    #[doc(hidden)]
     pub const fn steps(&self) -> u64 {
         self.steps
     }
 
-    /// The number of datagrams in flight and pending timers.
-    #[must_use]
-    pub fn queued(&self) -> usize {
-        self.queue.len()
-    }
-
     /// The meter for the real time spent in nodes.
+    #[doc(hidden)]
     pub const fn meter(&mut self) -> &mut Meter {
         &mut self.meter
     }
@@ -326,12 +330,14 @@ impl World {
 
     /// The number of datagrams that contained the bytes passed to `mark`.
     #[must_use]
-    pub const fn marked(&self) -> u64 {
+    #[cfg(feature = "tools")]
+    pub(crate) const fn marked(&self) -> u64 {
         self.marker.datagrams()
     }
 
     /// The total traffic of all hosts.
     #[must_use]
+    #[doc(hidden)]
     pub fn traffic(&self) -> Traffic {
         self.hosts
             .iter()
@@ -339,7 +345,7 @@ impl World {
     }
 
     /// Sets the number of a host's location, such as a datacenter. The default is 0.
-    pub fn set_site(&mut self, id: HostId, site: u32) {
+    pub(crate) fn set_site(&mut self, id: HostId, site: u32) {
         if let Some(host) = self.host_mut(id) {
             host.site = site;
             self.network.set_site(id, site);
@@ -348,7 +354,7 @@ impl World {
 
     /// Sets the sites of all hosts and the firewalls between them. It does not change the nodes'
     /// configuration.
-    pub fn set_topology(&mut self, topology: Topology) {
+    pub(crate) fn set_topology(&mut self, topology: Topology) {
         for host in &mut self.hosts {
             host.site = topology.site(host.id());
         }
@@ -359,7 +365,7 @@ impl World {
     ///
     /// # Errors
     /// [`SetupError`] if the configuration is invalid.
-    pub fn set_config(&mut self, id: HostId, config: Config) -> Result<(), SetupError> {
+    pub(crate) fn set_config(&mut self, id: HostId, config: Config) -> Result<(), SetupError> {
         let (now, host) = (self.now, self.host(id));
         let identity = Identity::new(host.name(), host.address());
         let identity = identity.map_err(SetupError::Identity)?;
@@ -374,7 +380,8 @@ impl World {
 
     /// The traffic between hosts in different locations (see `set_site`).
     #[must_use]
-    pub const fn crossing(&self) -> Traffic {
+    #[cfg(feature = "tools")]
+    pub(crate) const fn crossing(&self) -> Traffic {
         self.crossing
     }
 
@@ -425,6 +432,7 @@ impl World {
 
     /// Submits a command now, like [`Action::Command`], and returns the node's result. Returns
     /// `None` if the node is not running.
+    #[doc(hidden)]
     pub fn ask(&mut self, id: HostId, command: Command) -> Option<Result<(), CommandError>> {
         self.outputs.begin();
         self.command(id, command)
@@ -432,7 +440,7 @@ impl World {
 
     /// The ground truth of the cluster. It is meaningful only after all faults have ended.
     #[must_use]
-    pub fn truth(&self) -> Truth {
+    pub(crate) fn truth(&self) -> Truth {
         let fates = self.hosts.iter().map(|host| (host.node_id(), fate(host)));
         let nodes: BTreeMap<NodeId, Fate> =
             fates.filter_map(|(id, fate)| Some((id, fate?))).collect();

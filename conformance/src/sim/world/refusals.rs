@@ -9,6 +9,7 @@ use crate::sim::queue::Due;
 impl World {
     /// Sets when a host refuses datagrams. Refusals cross the network like datagrams, without a
     /// rate limit.
+    #[doc(hidden)]
     pub fn set_refusals(&mut self, id: HostId, refusals: Refusals) {
         if let Some(host) = self.host_mut(id) {
             host.refusals = refusals;

@@ -74,7 +74,7 @@ pub enum CloseReason {
 impl CloseReason {
     /// Whether the peer or the network is at fault.
     #[must_use]
-    pub const fn is_fault(&self) -> bool {
+    pub(crate) const fn is_fault(&self) -> bool {
         !matches!(self, Self::Finished | Self::Displaced)
     }
 }

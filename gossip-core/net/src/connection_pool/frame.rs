@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::{Ipv6Addr, SocketAddr};
 
 /// The first bytes that either side of a plaintext stream sends.
-pub const STREAM_MAGIC: [u8; 4] = *b"GSPS";
+pub(crate) const STREAM_MAGIC: [u8; 4] = *b"GSPS";
 /// The maximum length of a datagram on a stream, in bytes.
 pub const MAX_PAYLOAD_BYTES: usize = 65_535;
 const STREAM_VERSION: u8 = 1;

@@ -102,12 +102,12 @@ impl Pool {
     }
 
     /// Changes the address that new connections announce.
-    pub const fn set_advertised(&mut self, address: SocketAddr) {
+    pub(crate) const fn set_advertised(&mut self, address: SocketAddr) {
         self.options.advertised = address;
     }
 
     /// Changes the heartbeat interval, by which fallback and eviction are timed.
-    pub const fn set_interval(&mut self, interval: Duration) {
+    pub(crate) const fn set_interval(&mut self, interval: Duration) {
         self.options.interval = interval;
     }
 
@@ -139,7 +139,7 @@ impl Pool {
 
     /// Whether every datagram has been written, except those for peers that could not be dialled.
     #[must_use]
-    pub fn is_flushed(&self) -> bool {
+    pub(crate) fn is_flushed(&self) -> bool {
         let mut open = self
             .connections
             .values()
@@ -167,7 +167,7 @@ impl Pool {
     }
 
     /// The peers that are reached over TCP because UDP does not work, in ascending order.
-    pub fn fallback_peers(&self) -> impl Iterator<Item = SocketAddr> {
+    pub(crate) fn fallback_peers(&self) -> impl Iterator<Item = SocketAddr> {
         self.fallen_back.iter().copied()
     }
 

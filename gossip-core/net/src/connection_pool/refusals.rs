@@ -12,7 +12,7 @@ use super::pool::{Mode, Pool};
 
 impl Pool {
     /// Handles an ICMP "port unreachable". The peer is dialled at once, since TCP may still work.
-    pub fn handle_udp_refusal(&mut self, now: Instant, to: SocketAddr) {
+    pub(crate) fn handle_udp_refusal(&mut self, now: Instant, to: SocketAddr) {
         let name = canonical(to);
         let Some(peer) = self.peers.get_mut(&name) else {
             return;
@@ -29,7 +29,7 @@ impl Pool {
 
     /// Whether to report a refused connection to the node. Ask before [`Pool::handle_closed`].
     #[must_use]
-    pub fn is_refusal_evidence(&self, now: Instant, to: SocketAddr) -> bool {
+    pub(crate) fn is_refusal_evidence(&self, now: Instant, to: SocketAddr) -> bool {
         let peer = self.peers.get(&canonical(to));
         let Some(peer) = peer.filter(|peer| !peer.is_connected()) else {
             return false;

@@ -94,11 +94,4 @@ impl Handle {
     pub fn delete(&self, key: Key) -> Result<bool, CommandError> {
         self.owner.delete(key)
     }
-
-    /// Whether a key of the shared map was deleted or has expired, as opposed to never written.
-    /// See [`Node::is_deleted`](gossip_core::Node::is_deleted).
-    #[must_use]
-    pub fn is_deleted(&self, key: &Key) -> bool {
-        self.owner.read_map(|node| node.is_deleted(key))
-    }
 }

@@ -123,7 +123,7 @@ impl Map {
     /// Whether this replica has received the complete map from a replica with a basis, or was
     /// declared the first one (rule M12a). The initial sync may still wait for other members.
     #[must_use]
-    pub const fn has_basis(&self) -> bool {
+    pub(crate) const fn has_basis(&self) -> bool {
         self.sync.has_basis()
     }
 
@@ -200,13 +200,14 @@ impl Map {
     }
 
     /// A hash of the writes that give shared keys a value.
+    #[cfg(any(test, feature = "std"))]
     pub(crate) const fn shared_hash(&self) -> u64 {
         self.writes.slab().shared_hash()
     }
 
     /// The number of remote writes applied.
     #[must_use]
-    pub const fn merged(&self) -> u64 {
+    pub(crate) const fn merged(&self) -> u64 {
         self.merged
     }
 
@@ -221,7 +222,7 @@ impl Map {
 
     /// The number of atomic batches written locally or applied from pushes.
     #[must_use]
-    pub const fn atomic_batches(&self) -> u64 {
+    pub(crate) const fn atomic_batches(&self) -> u64 {
         self.atomic_batches
     }
 

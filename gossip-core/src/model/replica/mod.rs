@@ -105,7 +105,7 @@ pub use counter::marks::ReceiptLimits;
 pub(crate) use counter::pass::is_large_group;
 pub use counter::pass::{FoldPass, FoldPermit, FoldRules, Writer};
 pub(crate) use counter::reminders::RenewalPass;
-pub use counter::resets::are_receipts;
+pub(crate) use counter::resets::are_receipts;
 #[cfg(feature = "map")]
 pub(crate) use delta::abridged::{AbridgedMark, VectorScope};
 pub use delta::chunk::{ChunkEnd, ChunkHead, Cursor, DeltaPiece, LiveSegment, read_chunk};

@@ -103,7 +103,7 @@ impl Map {
 
     /// Whether a key has no value, but its tombstone or expired write is still held.
     #[must_use]
-    pub fn is_deleted(&self, key: &[u8]) -> bool {
+    pub(crate) fn is_deleted(&self, key: &[u8]) -> bool {
         let first = self.first_of(key);
         first.is_some_and(|first| self.latest_of(first).is_none())
     }
@@ -220,7 +220,7 @@ impl Map {
     }
 
     /// Like [`Map::prefix`], starting at the first key greater than `after`.
-    pub fn prefix_after<'a>(
+    pub(crate) fn prefix_after<'a>(
         &'a self,
         prefix: &'a [u8],
         after: &'a [u8],
@@ -231,7 +231,7 @@ impl Map {
 
     /// Like [`Map::prefix_after`], but also yields keys without a readable value: all that hold
     /// a hidden one, and enough of the others to bound the work per item.
-    pub fn scan_after<'a>(
+    pub(crate) fn scan_after<'a>(
         &'a self,
         prefix: &'a [u8],
         after: &'a [u8],

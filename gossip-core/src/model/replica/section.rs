@@ -33,7 +33,7 @@ impl Section {
 
     /// The reserved key of an application's key.
     #[must_use]
-    pub fn key(self, name: &str) -> Vec<u8> {
+    pub(crate) fn key(self, name: &str) -> Vec<u8> {
         let (owner, nonce) = (self.owner.as_u64().to_be_bytes(), self.nonce.to_be_bytes());
         [&[RESERVED][..], &owner, &nonce, name.as_bytes()].concat()
     }

@@ -147,7 +147,7 @@ impl<'a> Write<'a> {
 
     /// The version of the write whose encoding starts with `prefix`, if `prefix` includes it.
     #[must_use]
-    pub fn version_in(prefix: &[u8]) -> Option<u64> {
+    pub(crate) fn version_in(prefix: &[u8]) -> Option<u64> {
         let ((_key, _stamp, version), _): ((&[u8], [u8; 8], u64), _) = codec::take(prefix)?;
         Some(version)
     }
@@ -176,7 +176,7 @@ impl<'a> Write<'a> {
     /// Whether this write, made by `origin`, replaces the write of the same key that `other` made
     /// at `version`.
     #[must_use]
-    pub fn replaces(&self, origin: Origin, other: Origin, version: u64) -> bool {
+    pub(crate) fn replaces(&self, origin: Origin, other: Origin, version: u64) -> bool {
         (origin == other && version < self.version && self.replaces == Replaces::Own)
             || self.replaced().covers(other, version)
     }
@@ -244,7 +244,8 @@ pub struct CausalContext<'a>(pub &'a [u8]);
 impl CausalContext<'_> {
     /// Whether the context includes, and so replaces, the write with this writer and version.
     #[must_use]
-    pub fn covers(self, origin: Origin, version: u64) -> bool {
+    #[cfg(test)]
+    pub(crate) fn covers(self, origin: Origin, version: u64) -> bool {
         self.into_iter()
             .any(|(other, upto)| other == origin && version <= upto)
     }

@@ -193,6 +193,7 @@ impl Watches {
     ///
     /// # Errors
     /// [`CommandError::TooManyWatched`].
+    #[cfg(any(test, feature = "std"))]
     pub(crate) fn begin_wait(
         &mut self,
         env: &Env,
@@ -253,6 +254,7 @@ impl Watches {
     }
 
     /// Unregisters a waiter.
+    #[cfg(feature = "std")]
     pub(crate) fn end_wait(&mut self, members: &mut Members, key: &Key) {
         if let Some(watch) = self.0.iter_mut().find(|watch| watch.key == *key) {
             debug_assert!(watch.waits > 0, "each wait ends once");

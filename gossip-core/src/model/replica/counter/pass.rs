@@ -235,7 +235,7 @@ impl FoldPass {
 impl Map {
     /// Whether this replica has ever held a counter.
     #[must_use]
-    pub const fn has_had_counters(&self) -> bool {
+    pub(crate) const fn has_had_counters(&self) -> bool {
         self.has_had_counters
     }
 

@@ -178,7 +178,7 @@ impl Map {
 
     /// The receipts that a delete of a counter would have, for an export. Empty if there are none.
     #[must_use]
-    pub fn export_receipts(&self, key: &Key, limits: ReceiptLimits) -> Vec<u8> {
+    pub(crate) fn export_receipts(&self, key: &Key, limits: ReceiptLimits) -> Vec<u8> {
         let Some(first) = self.first_of(key.as_str().as_bytes()) else {
             return Vec::new();
         };
@@ -190,7 +190,7 @@ impl Map {
 
     /// Whether an export has seen increments of a counter that this replica has not.
     #[must_use]
-    pub fn lacks_receipts(&self, key: &Key, exported: &[u8]) -> bool {
+    pub(crate) fn lacks_receipts(&self, key: &Key, exported: &[u8]) -> bool {
         let unlimited = ReceiptLimits {
             max_age: Duration::MAX,
             max_count: usize::MAX,
@@ -203,7 +203,12 @@ impl Map {
 
     /// Removes from a counter what an export has seen, now and whenever it arrives (rule M29e).
     /// Does nothing if the replica already has all of that. Returns the version that it has written.
-    pub fn import_receipts(&mut self, stamp: Stamp, key: &Key, exported: &[u8]) -> Option<u64> {
+    pub(crate) fn import_receipts(
+        &mut self,
+        stamp: Stamp,
+        key: &Key,
+        exported: &[u8],
+    ) -> Option<u64> {
         self.receipt_limits?;
         if !self.lacks_receipts(key, exported) {
             return None;
@@ -217,7 +222,7 @@ impl Map {
 
 /// Whether these bytes can be the result of [`Map::export_receipts`].
 #[must_use]
-pub fn are_receipts(bytes: &[u8]) -> bool {
+pub(crate) fn are_receipts(bytes: &[u8]) -> bool {
     let marks: Vec<_> = receipts_in(bytes).map(DeleteReceipt::to_mark).collect();
     CausalContext::encode(&marks) == bytes
 }

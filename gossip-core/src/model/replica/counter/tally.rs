@@ -199,7 +199,7 @@ impl Map {
 
     /// Whether some subtotals of a counter have been folded.
     #[must_use]
-    pub fn has_fold(&self, key: &[u8]) -> bool {
+    pub(crate) fn has_fold(&self, key: &[u8]) -> bool {
         self.first_of(key).and_then(|it| self.tally(it)).is_some()
     }
 

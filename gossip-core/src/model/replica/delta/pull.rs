@@ -61,7 +61,7 @@ impl VectorItem {
 
     /// Whether this item gives the latest version of the log of `origin`.
     #[must_use]
-    pub fn is_about(&self, origin: Origin) -> bool {
+    pub(crate) fn is_about(&self, origin: Origin) -> bool {
         matches!(self, Self::Frontier(other, _) if *other == origin)
     }
 }

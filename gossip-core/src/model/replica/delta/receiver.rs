@@ -110,19 +110,19 @@ impl DeltaReceiver {
 
     /// The session number of the partly received delta.
     #[must_use]
-    pub fn session(&self) -> Option<u32> {
+    pub(crate) fn session(&self) -> Option<u32> {
         self.delta.as_ref().map(|delta| delta.session)
     }
 
     /// The sender's position when it built the last accepted chunk.
     #[must_use]
-    pub fn as_of(&self) -> u64 {
+    pub(crate) fn as_of(&self) -> u64 {
         self.delta.as_ref().map_or(0, |delta| delta.as_of)
     }
 
     /// Some received writes: the unfinished one, the last, and others at even distances. Yields the
     /// writer and the version of each, and the bytes of the delta that it stands for.
-    pub fn sample(&self) -> impl Iterator<Item = (Origin, u64, usize)> {
+    pub(crate) fn sample(&self) -> impl Iterator<Item = (Origin, u64, usize)> {
         self.delta.iter().flat_map(|delta| {
             let (writes, fragments) = (&delta.content.writes, &delta.fragments);
             let step = writes.len().div_ceil(SAMPLED_WRITES).max(1);
@@ -138,7 +138,7 @@ impl DeltaReceiver {
 
     /// Whether a chunk belongs to the partly received delta but has overtaken earlier chunks.
     #[must_use]
-    pub fn is_ahead(&self, peer: Origin, head: &ChunkHead) -> bool {
+    pub(crate) fn is_ahead(&self, peer: Origin, head: &ChunkHead) -> bool {
         self.delta.as_ref().is_some_and(|delta| {
             (delta.peer, delta.session) == (peer, head.session)
                 && delta.cursor.sort_key() < head.after.sort_key()
@@ -149,7 +149,7 @@ impl DeltaReceiver {
 
     /// Whether a chunk from the sender of the partly received delta continues that delta.
     #[must_use]
-    pub fn continues_with(&self, head: &ChunkHead) -> bool {
+    pub(crate) fn continues_with(&self, head: &ChunkHead) -> bool {
         self.delta
             .as_ref()
             .is_some_and(|delta| delta.session == head.session && delta.continues_with(head))
@@ -168,7 +168,7 @@ impl DeltaReceiver {
 
     /// The size of the partly received delta, in bytes.
     #[must_use]
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.delta.as_ref().map_or(0, |delta| delta.bytes(0))
     }
 
@@ -191,7 +191,7 @@ impl DeltaReceiver {
 
     /// Whether [`work`](Self::work) has something to do.
     #[must_use]
-    pub const fn has_work(&self) -> bool {
+    pub(crate) const fn has_work(&self) -> bool {
         !self.dropped.is_empty()
     }
 

@@ -192,7 +192,7 @@ impl DeltaSender {
 
     /// Protects a session from being evicted, and from being restarted by a digest, while its chunks
     /// are sent without further requests. This replaces the peer's earlier protected session.
-    pub fn protect(&mut self, session: (Origin, u32)) {
+    pub(crate) fn protect(&mut self, session: (Origin, u32)) {
         self.release(session.0);
         if self.protected.len() >= MAX_DELTA_SESSIONS {
             self.protected.remove(0);
@@ -206,7 +206,7 @@ impl DeltaSender {
     }
 
     /// Ends the protection of a peer's session.
-    pub fn release(&mut self, peer: Origin) {
+    pub(crate) fn release(&mut self, peer: Origin) {
         self.protected.retain(|(other, _)| *other != peer);
     }
 
@@ -400,7 +400,7 @@ impl DeltaSender {
 
     /// Writes a session's next chunk into `buffer`, and returns its length and what follows it.
     /// After a `last` chunk, the stream pauses until the next request. `None` if there is no such
-    /// session, or if it [has to wait](Self::must_wait).
+    /// session, or if it has to wait.
     pub fn write_chunk(
         &mut self,
         map: &Map,
@@ -559,14 +559,14 @@ impl DeltaSender {
 
     /// How many bytes of its current write a session has sent.
     #[must_use]
-    pub fn offset(&self, (peer, number): (Origin, u32)) -> u32 {
+    pub(crate) fn offset(&self, (peer, number): (Origin, u32)) -> u32 {
         let session = (self.sessions.iter()).rfind(|session| session.serves(peer, number));
         session.map_or(0, |session| session.cursor.offset)
     }
 
     /// Whether a session cannot send before [`Map::work`] or [`work`](Self::work) has done more.
     #[must_use]
-    pub fn must_wait(&self, map: &Map, (peer, number): (Origin, u32)) -> bool {
+    pub(crate) fn must_wait(&self, map: &Map, (peer, number): (Origin, u32)) -> bool {
         let session = (self.sessions.iter()).rfind(|session| session.serves(peer, number));
         session.is_some_and(|session| map.is_busy() || session.live_set.is_building())
     }
@@ -580,7 +580,7 @@ impl DeltaSender {
 
     /// Appends the recently dropped writes to the lists of live versions that are not sent yet. The
     /// map remembers only a limited number of them, so call this between garbage collection steps.
-    pub fn follow_deaths(&mut self, map: &Map) {
+    pub(crate) fn follow_deaths(&mut self, map: &Map) {
         for session in &mut self.sessions {
             if session.has_unsent_live_set {
                 session.add_deaths(map);

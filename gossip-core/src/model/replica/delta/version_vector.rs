@@ -37,7 +37,7 @@ impl ReplicaSummary {
     /// The digest as the header of a request for a new delta. Without `ask`, it requests nothing
     /// and only advertises the digest.
     #[must_use]
-    pub fn to_pull(self, ask: bool) -> Pull {
+    pub(crate) fn to_pull(self, ask: bool) -> Pull {
         Pull {
             session: 0,
             cursor: Cursor::default(),
@@ -265,7 +265,10 @@ impl Map {
     }
 
     /// The latest version of each log whose writer sorts after `after`, in order.
-    pub fn frontiers_after(&self, after: Option<Origin>) -> impl Iterator<Item = VectorItem> {
+    pub(crate) fn frontiers_after(
+        &self,
+        after: Option<Origin>,
+    ) -> impl Iterator<Item = VectorItem> {
         self.logs
             .after(after)
             .map(|log| VectorItem::Frontier(log.origin, log.frontier))

@@ -51,7 +51,7 @@ impl Map {
 
     /// Collects the erased values that expired more than `grace` ago (rule M14b). Returns whether
     /// work is left.
-    pub fn collect_expired(&mut self, grace: Duration) -> bool {
+    pub(crate) fn collect_expired(&mut self, grace: Duration) -> bool {
         self.collect_kind(Kind::Expiry, grace)
     }
 
@@ -129,7 +129,7 @@ impl Map {
 
     /// Whether a tombstone or an expired value may be hiding a concurrent value.
     #[must_use]
-    pub fn has_hidden_values(&self) -> bool {
+    pub(crate) fn has_hidden_values(&self) -> bool {
         self.garbage.has_hiders()
     }
 

@@ -28,7 +28,7 @@ const MAX_SCANNED_EXPIRIES: usize = 65_536;
 impl Map {
     /// Bytes of the values that have expired but are not erased yet, as of the last sweep.
     #[must_use]
-    pub const fn expired_bytes(&self) -> usize {
+    pub(crate) const fn expired_bytes(&self) -> usize {
         self.expiries.expired_bytes()
     }
 
@@ -46,7 +46,8 @@ impl Map {
 
     /// The time at which the next value's TTL ends, if any.
     #[must_use]
-    pub fn next_death(&self) -> Option<UnixTime> {
+    #[cfg(test)]
+    pub(crate) fn next_death(&self) -> Option<UnixTime> {
         self.expiries.next_after(self.wall)
     }
 

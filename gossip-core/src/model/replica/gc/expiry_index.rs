@@ -77,6 +77,7 @@ impl Expiries {
     }
 
     /// The time at which the first value expires after `wall`.
+    #[cfg(test)]
     pub(super) fn next_after(&self, wall: UnixTime) -> Option<UnixTime> {
         let mut later = self.by_expiry.range(end_of(wall)..);
         later.next().map(|((at, _), _)| UnixTime::from_millis(*at))

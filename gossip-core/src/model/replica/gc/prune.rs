@@ -112,7 +112,7 @@ impl Map {
 
     /// Whether the records of removed logs exceed `max` by enough to forget some.
     #[must_use]
-    pub fn has_more_pruned_origins_than(&self, max: usize) -> bool {
+    pub(crate) fn has_more_pruned_origins_than(&self, max: usize) -> bool {
         self.pruned_origins.has_more_than(max)
     }
 

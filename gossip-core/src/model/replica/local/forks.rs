@@ -177,7 +177,7 @@ impl Map {
 
     /// Whether a pushed batch is the first to have another write at its log's frontier than this
     /// replica has seen. If so, only a delta can extend that log.
-    pub fn disputes(&mut self, batch: &Run<'_>) -> bool {
+    pub(crate) fn disputes(&mut self, batch: &Run<'_>) -> bool {
         let Some(log) = self.logs.get(batch.origin).filter(|_| CHECKS_LOGS) else {
             return false;
         };

@@ -237,7 +237,7 @@ impl Map {
     }
 
     /// This node's logs that have writes which no peer is known to hold.
-    pub fn unreplicated_logs(&self) -> impl Iterator<Item = Origin> {
+    pub(crate) fn unreplicated_logs(&self) -> impl Iterator<Item = Origin> {
         let tails = self.history.tails.iter();
         tails
             .filter(|(log, tail)| KEEPS_HISTORY && tail.replicated < self.frontier(**log))

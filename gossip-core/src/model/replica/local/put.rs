@@ -248,7 +248,12 @@ impl Map {
     /// Returns the number of concurrent values that a read of a key returns, and an upper bound on
     /// the size of a write of `value` at `stamp`.
     #[must_use]
-    pub fn estimate_write(&self, stamp: Stamp, key: &Key, value: Option<&[u8]>) -> (usize, usize) {
+    pub(crate) fn estimate_write(
+        &self,
+        stamp: Stamp,
+        key: &Key,
+        value: Option<&[u8]>,
+    ) -> (usize, usize) {
         let key = key.as_str().as_bytes();
         let first = self.first_of(key);
         let siblings = first.map_or(0, |first| self.read(first).len());

@@ -16,7 +16,7 @@ use crate::model::replica::storage::slab::WriteSlot;
 impl Map {
     /// The size of all writes of member state, including tombstones.
     #[must_use]
-    pub const fn state_bytes(&self) -> usize {
+    pub(crate) const fn state_bytes(&self) -> usize {
         self.writes.slab().sections().bytes()
     }
 
@@ -43,7 +43,7 @@ impl Map {
 
     /// The latest section of one generation of a member, unless it has ended.
     #[must_use]
-    pub fn section_of(&self, owner: NodeId, generation: Generation) -> Option<Section> {
+    pub(crate) fn section_of(&self, owner: NodeId, generation: Generation) -> Option<Section> {
         let opened = |section| {
             let (_, stamp) = self.anchor(section).filter(|(of, _)| *of == generation)?;
             Some((stamp, section))
@@ -53,7 +53,7 @@ impl Map {
 
     /// The value of a key in a section.
     #[must_use]
-    pub fn section_value(&self, section: Section, key: &str) -> Option<Reading<'_>> {
+    pub(crate) fn section_value(&self, section: Section, key: &str) -> Option<Reading<'_>> {
         self.get(&section.key(key)).filter(|_| !key.is_empty())
     }
 

@@ -192,7 +192,7 @@ impl RecentBatches {
     }
 
     /// Marks a batch as forwarded on a dissemination tree on which it did not arrive.
-    pub fn mark_forwarded(&mut self, origin: Origin, upto: u64, tree: u8) {
+    pub(crate) fn mark_forwarded(&mut self, origin: Origin, upto: u64, tree: u8) {
         if let Some(batch) = self.batches.get_mut(&(origin, upto)) {
             batch.trees |= 1_u8.checked_shl(u32::from(tree)).unwrap_or(0);
         }
@@ -350,7 +350,7 @@ impl RecentBatches {
 
     /// Forgets the version that peers advertised for a writer, because none could supply the
     /// writes.
-    pub fn forget_advertised(&mut self, origin: Origin) {
+    pub(crate) fn forget_advertised(&mut self, origin: Origin) {
         self.advertised.remove(&origin);
     }
 
@@ -444,27 +444,27 @@ impl RecentBatches {
 
     /// The batch that ends at `upto`.
     #[must_use]
-    pub fn get(&self, origin: Origin, upto: u64) -> Option<Run<'_>> {
+    pub(crate) fn get(&self, origin: Origin, upto: u64) -> Option<Run<'_>> {
         let id = (origin, upto);
         self.batches.get(&id).map(|batch| batch.to_run(id))
     }
 
     /// The bytes of the batch that ends at `upto`, which several messages can share.
     #[must_use]
-    pub fn share(&self, origin: Origin, upto: u64) -> Option<Arc<[u8]>> {
+    pub(crate) fn share(&self, origin: Origin, upto: u64) -> Option<Arc<[u8]>> {
         self.batches
             .get(&(origin, upto))
             .map(|batch| Arc::clone(&batch.writes))
     }
 
     /// The writer and last version of each applied batch, newest first.
-    pub fn latest(&self) -> impl Iterator<Item = (Origin, u64)> {
+    pub(crate) fn latest(&self) -> impl Iterator<Item = (Origin, u64)> {
         self.order.iter().rev().copied()
     }
 
     /// The id of the latest applied batch of the first writer that sorts after `after`.
     #[must_use]
-    pub fn last_of_next(&self, after: Option<Origin>) -> Option<(Origin, u64)> {
+    pub(crate) fn last_of_next(&self, after: Option<Origin>) -> Option<(Origin, u64)> {
         let applied =
             |(id, batch): (&BatchId, &RecentBatch)| batch.waits_for.is_none().then_some(*id);
         let from = after.map_or((MIN_ORIGIN, 0), |origin| (origin, u64::MAX));

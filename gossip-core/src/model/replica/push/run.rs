@@ -53,7 +53,7 @@ impl<'a> Run<'a> {
 
     /// The memory overhead of applying the batch, in bytes.
     #[must_use]
-    pub fn overhead(&self) -> usize {
+    pub(crate) fn overhead(&self) -> usize {
         self.writes()
             .map(|bytes| overhead::of_write(Write::parse(bytes).as_ref()))
             .fold(overhead::LOG_OVERHEAD_BYTES, usize::saturating_add)
@@ -101,7 +101,7 @@ pub enum Pushed {
 impl Map {
     /// Whether there are local writes to push.
     #[must_use]
-    pub fn has_unpushed(&self) -> bool {
+    pub(crate) fn has_unpushed(&self) -> bool {
         !self.unpushed.is_empty()
     }
 
@@ -128,7 +128,7 @@ impl Map {
     }
 
     /// Sets the number of writes at which the push queue overflows. It is at least 4,096.
-    pub const fn limit_unpushed(&mut self, writes: usize) {
+    pub(crate) const fn limit_unpushed(&mut self, writes: usize) {
         self.unpushed.set_limit(writes);
     }
 
