@@ -57,10 +57,7 @@ fn start_all() -> Outcome<[Handle; 5]> {
         let (handle, _) = spawn(config)?;
         seeds.push(handle.local_addr().to_string());
         // Wait until the new node has seen all earlier ones.
-        let met = handle
-            .watch_members()
-            .into_iter()
-            .find(|all| all.len() == seeds.len());
+        let met = handle.watch_members().find(|all| all.len() == seeds.len());
         met.ok_or("the node has stopped")?;
         follow_schema(handle.clone());
         Outcome::Ok(handle)

@@ -98,13 +98,12 @@ fn loads(agents: &[Agent]) -> Outcome<Vec<Value>> {
         // A real agent would measure its load, and answer every query.
         thread::spawn(move || {
             queries
-                .into_iter()
                 .take(1)
                 .try_for_each(|it| agent.answer(it.token, "0.7"))
         });
     }
     let answers = first.query(Targets::All, "load", "", TIMEOUT)?;
-    Ok(answers.into_iter().map(|answer| answer.payload).collect())
+    Ok(answers.map(|answer| answer.payload).collect())
 }
 
 /// Rotates the key: all agents accept the new key, then use it, then drop the old one. Each step

@@ -107,11 +107,7 @@ fn start_all() -> Outcome<[Server; 3]> {
     let servers = [a, Server::start("b", &seeds)?, Server::start("c", &seeds)?];
     for server in &servers {
         // Writes made before the peers are known would not be pushed to them.
-        let met = server
-            .handle
-            .watch_members()
-            .into_iter()
-            .find(|all| all.len() > 1);
+        let met = server.handle.watch_members().find(|all| all.len() > 1);
         met.ok_or("the node has stopped")?;
     }
     let [a, ..] = &servers;

@@ -5,20 +5,22 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use gossip_core::adapter::{
-    LeaveError, NoAgreement, NotReady, NotReplicated, RequestError, SendError,
+    Answers, Blocking, LeaveError, MemberFilter, MemberWatch, Messages, NoAgreement, NotReady,
+    NotReplicated, Placement, Queries, RequestError, RingWatch, SendError, Server, Subscription,
+    WriteError,
 };
 #[cfg(feature = "json")]
 use gossip_core::host::{DeserializeOwned, Serialize};
 use gossip_core::host::{block_on, complete};
-use gossip_core::{CommandError, HandOver, Key, NodeId, Value};
+use gossip_core::{CommandError, HandOver, Key, KeyError, NodeId, Targets, Value};
 #[cfg(feature = "store")]
 use gossip_store::NotStored;
 
 /// A handle to a running node, usable from any thread. Clones refer to the same node.
 ///
 /// It has all methods of [`gossip_net::Handle`], to which it dereferences and converts. Those that
-/// wait are replaced by the blocking forms below. Read a watch or another stream with a `for` loop,
-/// or with `into_iter()`.
+/// wait are replaced by the blocking forms below. Read a watch of the map or of member state with a
+/// `for` loop, or with `into_iter()`.
 #[derive(Clone, Debug)]
 pub struct Handle(pub(crate) gossip_net::Handle);
 
@@ -190,5 +192,92 @@ impl Handle {
         timeout: Duration,
     ) -> Result<(), SendError> {
         complete(self.0.send_acked_json(to, topic, message, timeout))
+    }
+}
+
+/// The streams, as iterators that wait for their next item.
+impl Handle {
+    /// [`gossip_net::Handle::subscribe`] as an iterator.
+    #[must_use]
+    pub fn subscribe(&self) -> Blocking<Subscription> {
+        self.0.subscribe().into_iter()
+    }
+
+    /// [`gossip_net::Handle::watch_members`] as an iterator.
+    #[must_use]
+    pub fn watch_members(&self) -> Blocking<MemberWatch> {
+        self.0.watch_members().into_iter()
+    }
+
+    /// [`gossip_net::Handle::watch_members_where`] as an iterator.
+    #[must_use]
+    pub fn watch_members_where(&self, filter: MemberFilter) -> Blocking<MemberWatch> {
+        self.0.watch_members_where(filter).into_iter()
+    }
+
+    /// [`gossip_net::Handle::watch_ring`] as an iterator.
+    #[must_use]
+    pub fn watch_ring(&self, placement: impl Into<Placement>) -> Blocking<RingWatch> {
+        self.0.watch_ring(placement).into_iter()
+    }
+
+    /// [`gossip_net::Handle::serve`] as an iterator.
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn serve(&self, topic: impl AsRef<str>) -> Result<Blocking<Server>, WriteError> {
+        self.0.serve(topic).map(Blocking::from)
+    }
+
+    /// [`gossip_net::Handle::serve_json`] as an iterator.
+    ///
+    /// # Errors
+    /// As that method.
+    #[cfg(feature = "json")]
+    pub fn serve_json<T: DeserializeOwned>(
+        &self,
+        topic: impl AsRef<str>,
+    ) -> Result<Blocking<Server<T>>, WriteError> {
+        self.0.serve_json(topic).map(Blocking::from)
+    }
+
+    /// [`gossip_net::Handle::query`] as an iterator.
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn query(
+        &self,
+        targets: Targets,
+        topic: impl AsRef<str>,
+        payload: impl Into<Vec<u8>>,
+        timeout: Duration,
+    ) -> Result<Blocking<Answers>, SendError> {
+        self.0
+            .query(targets, topic, payload, timeout)
+            .map(Blocking::from)
+    }
+
+    /// [`gossip_net::Handle::queries`] as an iterator.
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn queries(&self, topic: impl AsRef<str>) -> Result<Blocking<Queries>, KeyError> {
+        self.0.queries(topic).map(Blocking::from)
+    }
+
+    /// [`gossip_net::Handle::messages`] as an iterator.
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn messages(&self, topic: impl AsRef<str>) -> Result<Blocking<Messages>, KeyError> {
+        self.0.messages(topic).map(Blocking::from)
+    }
+
+    /// [`gossip_net::Handle::broadcasts`] as an iterator.
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn broadcasts(&self, topic: impl AsRef<str>) -> Result<Blocking<Subscription>, KeyError> {
+        self.0.broadcasts(topic).map(Blocking::from)
     }
 }

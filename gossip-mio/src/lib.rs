@@ -28,8 +28,8 @@
 //! config.seeds = vec![alice.local_addr().to_string()];
 //! let (bob, _) = spawn(config)?;
 //!
-//! let databases = bob.watch_members_where(MemberFilter::up().attribute("role", "db"));
-//! let found = databases.into_iter().find(|members| !members.is_empty()).unwrap();
+//! let mut databases = bob.watch_members_where(MemberFilter::up().attribute("role", "db"));
+//! let found = databases.find(|members| !members.is_empty()).unwrap();
 //! assert_eq!(found[0].name, "alice");
 //!
 //! bob.leave_and_wait()?;

@@ -6,7 +6,7 @@ use core::task::{Context, Poll, ready};
 
 use futures_core::Stream;
 
-use super::blocking::iterable;
+use super::blocking::{Blocking, iterable};
 use super::current::Current;
 use super::member_views::Selection;
 use super::sources::poll_item;
@@ -41,6 +41,14 @@ impl RingWatch {
         let ring = self.latest.clone().unwrap_or_else(|| Ring::new([]));
         self.waiter.wake_immediately();
         Current::of_latest(self, ring)
+    }
+}
+
+impl Blocking<RingWatch> {
+    /// As [`RingWatch::into_current`].
+    #[must_use]
+    pub fn into_current(self) -> Current<Ring> {
+        self.into_stream().into_current()
     }
 }
 

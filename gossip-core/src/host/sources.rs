@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use futures_core::Stream;
 
-use super::blocking::iterable;
+use super::blocking::{Blocking, iterable};
 use super::current::Current;
 use super::member_views::Selection;
 use super::reply::encode_value;
@@ -77,6 +77,14 @@ impl MemberWatch {
         self.0.lock().member_views.repeat(self.0.id());
         self.0.wake_immediately();
         Current::of_latest(self, Vec::new())
+    }
+}
+
+impl Blocking<MemberWatch> {
+    /// As [`MemberWatch::into_current`].
+    #[must_use]
+    pub fn into_current(self) -> Current<Vec<MemberSnapshot>> {
+        self.into_stream().into_current()
     }
 }
 

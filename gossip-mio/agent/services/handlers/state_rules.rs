@@ -133,12 +133,7 @@ impl Drop for Pool<'_> {
 
 /// Polls the members that a rule selects.
 fn members(context: &Context) -> impl FnMut(&Arc<Rule>) -> Polled {
-    let watch = || {
-        context
-            .handle
-            .watch_members_where(MemberFilter::up())
-            .into_iter()
-    };
+    let watch = || context.handle.watch_members_where(MemberFilter::up());
     let (mut updates, mut members, mut was_withheld) = (watch(), Vec::new(), true);
     let mut pool: Option<Pool<'_>> = None;
     move |rule| {
