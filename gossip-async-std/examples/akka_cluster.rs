@@ -43,7 +43,6 @@ impl Member {
         config.node.interval = INTERVAL;
         config.node.attributes = vec![(Key::new("role")?, Value::new(role)?)];
         let (handle, events) = spawn(config).await?;
-        let handle = Handle::from(handle);
         Ok(Self { handle, events })
     }
 

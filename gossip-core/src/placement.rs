@@ -254,11 +254,11 @@ impl Ring {
     /// Owners are spread over as many datacenters as possible, then over as many zones as possible,
     /// and are always distinct. O(n²), or O(members) if nearly all share one datacenter or zone.
     #[must_use]
-    pub fn owners(&self, key: &[u8], n: usize) -> Vec<NodeId> {
+    pub fn owners(&self, key: &(impl AsRef<[u8]> + ?Sized), n: usize) -> Vec<NodeId> {
         let n = n.min(self.owners.len());
         let mut chosen: Vec<Candidate> = Vec::with_capacity(n);
         let mut passed: Vec<Candidate> = Vec::new();
-        let mut ranking = Ranking::new(self, key);
+        let mut ranking = Ranking::new(self, key.as_ref());
         let (mut datacenters, mut zones) = (0_usize, 0_usize);
         while chosen.len() < n {
             let is_new = |part: fn(&Candidate) -> usize, owner: &Candidate| {
@@ -297,7 +297,7 @@ impl Ring {
     /// The members that own a key in `new` but not in this ring, and so must receive its data. `n`
     /// is the number of owners per key.
     #[must_use]
-    pub fn moved(&self, new: &Self, key: &[u8], n: usize) -> Vec<NodeId> {
+    pub fn moved(&self, new: &Self, key: &(impl AsRef<[u8]> + ?Sized), n: usize) -> Vec<NodeId> {
         let old = self.owners(key, n);
         let mut new = new.owners(key, n);
         new.retain(|id| !old.contains(id));

@@ -76,7 +76,7 @@ async fn a_placement_reads_attributes() -> Outcome {
     let placement = Placement::from(databases).zone_from("zone");
     let ring = handle.ring(placement.weight_from("disks"));
 
-    assert_eq!(ring.owners(b"ada", 3), [handle.id()]);
+    assert_eq!(ring.owners("ada", 3), [handle.id()]);
     Ok(())
 }
 

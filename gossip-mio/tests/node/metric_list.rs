@@ -1,4 +1,9 @@
 //! Metrics as data, the counters of requests, and the registry example of `docs/embedding.md`.
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a test may panic"
+)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};

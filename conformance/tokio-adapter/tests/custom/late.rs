@@ -116,7 +116,7 @@ fn a_node_on_a_busy_async_std_executor_hands_over_its_data() {
     for transport in [TransportKind::Udp, TransportKind::Tcp] {
         let (peer, config) = peer(transport);
         let (node, _) = block_on(gossip_async_std::spawn(config)).unwrap();
-        write_and_leave(&node.into(), &peer, &turns);
+        write_and_leave(&node, &peer, &turns);
     }
 }
 

@@ -1,4 +1,5 @@
 //! The example service passes one test on every runtime. Its own example runs it in the simulator.
+#![expect(clippy::indexing_slicing, reason = "a test may panic")]
 
 #[path = "../../../../gossip-mio/examples/limiter/service.rs"]
 #[allow(dead_code, reason = "only the hits are tested here")]
@@ -66,7 +67,6 @@ async fn the_service_runs_on_tokio() -> Result<()> {
 async fn the_service_runs_on_gossip_mio() -> Result<()> {
     check(async |config| {
         let (node, _) = gossip_mio::nonblocking::spawn(config).await?;
-        let node = Handle::from(node);
         tokio::spawn(Limiter::new(node.clone()).run());
         Ok(node)
     })
@@ -77,7 +77,6 @@ async fn the_service_runs_on_gossip_mio() -> Result<()> {
 async fn the_service_runs_on_gossip_async_std() -> Result<()> {
     check(async |config| {
         let (node, _) = gossip_async_std::spawn(config).await?;
-        let node = Handle::from(node);
         async_std::task::spawn(Limiter::new(node.clone()).run());
         Ok(node)
     })

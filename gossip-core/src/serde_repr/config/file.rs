@@ -118,10 +118,11 @@ pub enum Incomplete {
 
 impl Default for ConfigFile {
     fn default() -> Self {
+        let defaults = Self::of(&Config::new("", DEFAULT_BIND), None);
         Self {
             transport: None,
             protocol: ProtocolTable::default(),
-            ..Self::of(&Config::new("", DEFAULT_BIND), None)
+            ..defaults
         }
     }
 }
