@@ -68,11 +68,11 @@ pub use gossip_core::{JsonError, adapter::JsonWatch};
 pub use gossip_net::{Events, Handle, Tls};
 
 pub use gossip_core::adapter::{
-    Answer, Answers, Blocking, CloseError, Config, Current, Durations, Faults, LeaveError, MapCopy,
-    MapPage, MapUpdate, MapWatch, MemberFilter, MemberStateWatch, MemberWatch, MemberWithState,
-    Message, Messages, NameTaken, NoAgreement, NoEvent, NotReady, NotReplicated, PageWatch,
-    Placement, Queries, Query, QueryOutcome, Request, RequestError, RingWatch, SendError, Server,
-    SpawnError, StateView, StateWatch, Subscription,
+    Answer, Answers, Blocking, CloseError, Config, Current, Durations, Entries, Faults, LeaveError,
+    MapCopy, MapPage, MapUpdate, MapWatch, MemberFilter, MemberStateWatch, MemberWatch,
+    MemberWithState, Message, Messages, NameTaken, NoAgreement, NoEvent, NotReady, NotReplicated,
+    PageWatch, Placement, Queries, Query, QueryOutcome, Request, RequestError, RingWatch,
+    SendError, Server, SpawnError, StateView, StateWatch, Subscription,
 };
 pub use gossip_core::adapter::{Metric, MetricKind, MetricSample};
 pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};

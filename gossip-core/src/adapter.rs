@@ -12,6 +12,7 @@ mod advertise;
 pub(crate) mod clock;
 pub(crate) mod convergence;
 pub(crate) mod durations;
+pub(crate) mod entries;
 pub(crate) mod faults;
 pub(crate) mod items;
 pub(crate) mod paging;
@@ -27,6 +28,7 @@ pub(crate) mod write_error;
 pub use advertise::{AdvertiseError, AdvertisedHost};
 pub use clock::Clock;
 pub use durations::Durations;
+pub use entries::Entries;
 pub use faults::Faults;
 pub use items::{
     Answer, CloseError, LeaveError, MapCopy, MapUpdate, MemberFilter, Message, NameTaken, NotReady,

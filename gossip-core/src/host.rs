@@ -18,6 +18,7 @@
 mod blocking;
 mod calls;
 mod coalescing;
+mod consumers;
 mod current;
 mod departure;
 mod driver;
@@ -26,6 +27,7 @@ mod heap;
 #[cfg(feature = "json")]
 mod json_watch;
 mod leases;
+mod listing;
 mod lock;
 mod map_view;
 mod map_watches;
@@ -52,6 +54,7 @@ mod sources;
 mod stalls;
 mod state;
 mod state_view;
+mod state_watchers;
 #[cfg(test)]
 mod tests;
 mod time_slice;

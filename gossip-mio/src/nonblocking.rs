@@ -43,12 +43,12 @@ use gossip_core::adapter::transport::Transport;
 pub use gossip_net::{Events, Handle};
 
 pub use crate::{
-    Answer, Answers, CloseError, Config, Current, Faults, LeaveError, MapCopy, MapPage, MapUpdate,
-    MapWatch, MemberFilter, MemberStateWatch, MemberWatch, MemberWithState, Message, Messages,
-    NameTaken, NoAgreement, NotReady, NotReplicated, PageWatch, Placement, Queries, Query,
-    QueryOutcome, Request, RequestError, Ring, RingWatch, SendError, Server, SpawnError, StateView,
-    StateWatch, StreamLimits, StreamStatistics, Subscription, Tls, TlsCause, TlsError, TlsFailure,
-    TlsFiles, TlsStatus, TransportKind, TransportStats, gossip_core, transport,
+    Answer, Answers, CloseError, Config, Current, Entries, Faults, LeaveError, MapCopy, MapPage,
+    MapUpdate, MapWatch, MemberFilter, MemberStateWatch, MemberWatch, MemberWithState, Message,
+    Messages, NameTaken, NoAgreement, NotReady, NotReplicated, PageWatch, Placement, Queries,
+    Query, QueryOutcome, Request, RequestError, Ring, RingWatch, SendError, Server, SpawnError,
+    StateView, StateWatch, StreamLimits, StreamStatistics, Subscription, Tls, TlsCause, TlsError,
+    TlsFailure, TlsFiles, TlsStatus, TransportKind, TransportStats, gossip_core, transport,
 };
 #[cfg(feature = "store")]
 pub use crate::{NotStored, OpenError, Store};

@@ -76,13 +76,13 @@ pub use gossip_core;
 #[cfg(feature = "encryption")]
 pub use gossip_core::SecretKey;
 pub use gossip_core::adapter::{
-    Answer, Answers, Blocking, Clock, CloseError, Config, Counter, Current, Durations, Faults,
-    LeaveError, MapCopy, MapPage, MapUpdate, MapView, MapWatch, MemberFilter, MemberStateWatch,
-    MemberWatch, MemberWithState, Message, Messages, NameTaken, Next, NoAgreement, NoEvent,
-    NotReady, NotReplicated, PageWatch, Placement, Queries, Query, QueryOutcome, Request,
-    RequestError, RingWatch, SendError, Server, SharedSet, SpawnError, StateView, StateWatch,
-    StreamLimits, StreamStatistics, Subscription, TlsCause, TlsError, TlsFailure, TlsFiles,
-    TlsStatus, TransportKind, TransportStats, WriteError, transport,
+    Answer, Answers, Blocking, Clock, CloseError, Config, Counter, Current, Durations, Entries,
+    Faults, LeaveError, MapCopy, MapPage, MapUpdate, MapView, MapWatch, MemberFilter,
+    MemberStateWatch, MemberWatch, MemberWithState, Message, Messages, NameTaken, Next,
+    NoAgreement, NoEvent, NotReady, NotReplicated, PageWatch, Placement, Queries, Query,
+    QueryOutcome, Request, RequestError, RingWatch, SendError, Server, SharedSet, SpawnError,
+    StateView, StateWatch, StreamLimits, StreamStatistics, Subscription, TlsCause, TlsError,
+    TlsFailure, TlsFiles, TlsStatus, TransportKind, TransportStats, WriteError, transport,
 };
 pub use gossip_core::adapter::{Metric, MetricKind, MetricSample};
 pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};

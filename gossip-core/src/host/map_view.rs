@@ -12,7 +12,6 @@ use super::state::Host;
 #[cfg(feature = "json")]
 use super::{json_watch::JsonSource, map_watches::JsonWatch};
 use crate::adapter::paging::read_page;
-use crate::adapter::reads::entries;
 use crate::adapter::write_error::WriteError;
 use crate::api::command::Command;
 use crate::base::key_value::{Key, KeyError, Policy, Value};
@@ -144,13 +143,12 @@ impl<'a> MapView<'a> {
 
     /// The entries whose keys start with `prefix`, in key order and at one instant.
     ///
-    /// Writes and the event loop wait while they are copied, so use [`MapView::page`] for a large
-    /// map.
+    /// A large prefix is copied in steps, between which the node runs. The call still occupies its
+    /// thread, so use [`MapView::page`] on a thread that the node shares.
     #[must_use]
     #[doc(alias = "list", alias = "scan")]
     pub fn entries(&self, prefix: impl AsRef<str>) -> Vec<(Key, Value)> {
-        let prefix = prefix.as_ref();
-        self.host.read_map(|node| entries(node, prefix))
+        self.host.list(prefix.as_ref())
     }
 
     /// The first `limit` entries whose keys start with `prefix` and sort after `after`.

@@ -14,7 +14,8 @@ use super::current::Current;
 #[cfg(feature = "json")]
 use super::json_watch::JsonSource;
 use super::prefix_watch::PrefixSource;
-use crate::adapter::items::{MapCopy, MapUpdate};
+use crate::adapter::entries::Entries;
+use crate::adapter::items::MapUpdate;
 use crate::base::key_value::{Key, Value};
 #[cfg(feature = "json")]
 use crate::json::JsonError;
@@ -31,16 +32,12 @@ impl MapWatch {
     /// The current entries, for any task or thread to read. They are a state that the map had at one
     /// instant, and are empty until the node has its cluster's map.
     #[must_use]
-    pub fn into_current(mut self) -> Current<MapCopy> {
+    pub fn into_current(mut self) -> Current<Entries> {
         self.0.restart();
         self.0.waiter.wake_immediately();
-        Current::new(self, MapCopy::default(), |copy, update| match update {
-            MapUpdate::Snapshot(_) => {
-                let mut snapshot = MapCopy::default();
-                update.apply_to(&mut snapshot);
-                *copy = Arc::new(snapshot);
-            }
-            MapUpdate::Changes(_) => update.apply_to(Arc::<MapCopy>::make_mut(copy)),
+        Current::new(self, Entries::default(), |entries, update| match update {
+            MapUpdate::Snapshot(snapshot) => *entries = Arc::new(snapshot.into_iter().collect()),
+            MapUpdate::Changes(changes) => Arc::make_mut(entries).apply(changes),
         })
     }
 }

@@ -11,14 +11,15 @@ use futures_core::Stream;
 
 use super::blocking::iterable;
 use super::current::Current;
-use super::member_views::Selection;
+use super::member_views::{Selection, ViewChanges};
 use super::sources::poll_item;
 use super::state::Host;
 use super::waiters::Interest;
 use super::waits::Waiter;
-use crate::adapter::items::{MapUpdate, MemberFilter};
+use crate::adapter::entries::Entries;
+use crate::adapter::items::MemberFilter;
 use crate::base::identity::NodeId;
-use crate::base::key_value::{Key, Value};
+use crate::base::key_value::Value;
 use crate::node::{MemberSnapshot, StateChange, StateUpdate};
 
 /// A member and its [state](crate::member_state), in an item of a [`MemberStateWatch`]. Clones
@@ -29,7 +30,7 @@ pub struct MemberWithState {
     /// The member and its attributes. Statistics such as `phi` are not kept up to date.
     pub member: Arc<MemberSnapshot>,
     /// Its keys under the watched prefix, including the prefix, and their values.
-    pub entries: Arc<BTreeMap<Key, Value>>,
+    pub entries: Entries,
     /// Increases whenever the member's generation, status, address, attributes or entries change.
     /// It is comparable only within one watch.
     #[doc(alias = "max_version")]
@@ -40,7 +41,7 @@ impl MemberWithState {
     /// The value of a key in the member's state.
     #[must_use]
     pub fn get(&self, key: impl AsRef<str>) -> Option<&Value> {
-        self.entries.get(&Key::new(key.as_ref()).ok()?)
+        self.entries.get(key)
     }
 }
 
@@ -55,7 +56,7 @@ pub struct MemberStateWatch {
     /// The members that match, with their revisions.
     members: BTreeMap<NodeId, (Arc<MemberSnapshot>, u64)>,
     /// The state of all members, because one that does not match now may match later.
-    states: BTreeMap<NodeId, Arc<BTreeMap<Key, Value>>>,
+    states: BTreeMap<NodeId, Entries>,
     revision: u64,
 }
 
@@ -88,28 +89,43 @@ impl MemberStateWatch {
         Current::of_latest(self, members)
     }
 
-    fn set_members(&mut self, members: Vec<MemberSnapshot>) {
-        let mut previous = mem::take(&mut self.members);
-        for new in members {
-            let id = new.id;
-            let unchanged = previous.remove(&id).filter(|(old, _)| {
-                (old.generation, old.status, old.address, &old.attributes)
-                    == (new.generation, new.status, new.address, &new.attributes)
-            });
-            let entry = unchanged.unwrap_or_else(|| (Arc::new(new), self.revision));
-            self.members.insert(id, entry);
+    fn set_members(&mut self, changes: ViewChanges) {
+        match changes {
+            ViewChanges::All(members) => {
+                let mut previous = mem::take(&mut self.members);
+                for new in members {
+                    self.set_member(previous.remove(&new.id), new);
+                }
+            }
+            ViewChanges::Some(changes) => {
+                for (id, new) in changes {
+                    let old = self.members.remove(&id);
+                    if let Some(new) = new {
+                        self.set_member(old, new);
+                    }
+                }
+            }
         }
+    }
+
+    fn set_member(&mut self, old: Option<(Arc<MemberSnapshot>, u64)>, new: MemberSnapshot) {
+        let id = new.id;
+        let unchanged = old.filter(|(old, _)| {
+            (old.generation, old.status, old.address, &old.attributes)
+                == (new.generation, new.status, new.address, &new.attributes)
+        });
+        let entry = unchanged.unwrap_or_else(|| (Arc::new(new), self.revision));
+        self.members.insert(id, entry);
     }
 
     /// Applies an update, and returns whether its owner matches the filter.
     fn apply(&mut self, StateUpdate { owner, change }: StateUpdate) -> bool {
         match change {
             StateChange::Snapshot(entries) => {
-                self.states.insert(owner.id, Arc::new(entries));
+                self.states.insert(owner.id, entries.into_iter().collect());
             }
             StateChange::Changes(changes) => {
-                let entries = self.states.entry(owner.id).or_default();
-                MapUpdate::Changes(changes).apply_to(Arc::make_mut(entries));
+                self.states.entry(owner.id).or_default().apply(changes);
             }
             StateChange::Ended => {
                 self.states.remove(&owner.id);
@@ -145,10 +161,10 @@ impl Stream for MemberStateWatch {
             if self.revision == 0 && !state.may_begin_watch() {
                 return None;
             }
-            let watcher = state.state_watchers.get_mut(&id)?;
+            let watcher = state.state_watchers.get_mut(id)?;
             let updates: Vec<_> = iter::from_fn(|| state.node.poll_state_watch(watcher)).collect();
             state.member_views.refresh(&state.node, &mut state.waiters);
-            let members = state.member_views.take(&state.node, id);
+            let members = state.member_views.take_changes(&state.node, id);
             (members.is_some() || !updates.is_empty()).then_some((members, updates))
         });
         let Some((members, updates)) = ready!(changes) else {
@@ -177,7 +193,7 @@ impl Drop for MemberStateWatch {
     fn drop(&mut self) {
         let state = &mut *self.waiter.lock();
         state.member_views.remove(self.waiter.id());
-        if let Some(watcher) = state.state_watchers.remove(&self.waiter.id()) {
+        if let Some(watcher) = state.state_watchers.remove(self.waiter.id()) {
             state.node.end_state_watch(watcher);
         }
     }

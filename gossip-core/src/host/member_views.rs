@@ -2,10 +2,10 @@
 //!
 //! A view is summarised by the sum of its members' keyed hashes. A watch is due while that sum
 //! differs from the one that it last yielded, so a change that is undone in time wakes nothing.
-//! An unchanged member table costs O(ring neighbours) per turn. A changed one costs one pass over
-//! the members, however many watches there are, and only changed members are hashed again.
+//! An unchanged member table costs O(ring neighbours) per turn. In a changed one, only the changed
+//! members are hashed again.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::hash::BuildHasher;
 use std::hash::RandomState;
@@ -44,6 +44,15 @@ struct View {
     sum: u64,
     /// The sum when the view was last yielded.
     yielded: Option<u64>,
+    /// The members that have changed since the changes were last taken. `None` means any.
+    changed: Option<BTreeSet<NodeId>>,
+}
+
+/// How a view differs from the one that its watch last took.
+pub(super) enum ViewChanges {
+    All(Vec<MemberSnapshot>),
+    /// `None` if the member is no longer selected.
+    Some(Vec<(NodeId, Option<MemberSnapshot>)>),
 }
 
 impl MemberViews {
@@ -59,6 +68,7 @@ impl MemberViews {
             hashes: BTreeMap::new(),
             sum: 0,
             yielded: None,
+            changed: None,
         };
         for member in node.members() {
             view.update(&member, &self.hasher, &mut None);
@@ -87,32 +97,54 @@ impl MemberViews {
         if self.views.is_empty() {
             return;
         }
-        let revision = Some(node.members_revision());
-        if revision == self.revision {
+        let revision = node.members_revision();
+        if self.revision.as_ref() == Some(&revision) {
             return;
         }
-        self.revision = revision;
-        self.members.retain(|id, _| {
-            let is_member = node.member(*id).is_some();
-            if !is_member {
-                self.views.values_mut().for_each(|view| view.set(*id, None));
-            }
-            is_member
+        let changed = (self.revision.take()).and_then(|it| node.members_between(&it, &revision));
+        self.revision = Some(revision);
+        let changed = changed.unwrap_or_else(|| {
+            let current = node.members().map(|member| member.id());
+            self.members.keys().copied().chain(current).collect()
         });
-        for member in node.members() {
-            let version = (member.generation(), member.frontier(), member.status());
-            if self.members.insert(member.id(), version) != Some(version) {
-                let mut whole = None;
-                for view in self.views.values_mut() {
-                    view.update(&member, &self.hasher, &mut whole);
-                }
-            }
+        for id in changed {
+            self.update(node, id);
         }
         for (id, view) in &self.views {
             if view.yielded != Some(view.sum) {
                 waiters.wake_one(*id);
             }
         }
+    }
+
+    fn update(&mut self, node: &Node, id: NodeId) {
+        let Some(member) = node.member(id) else {
+            self.members.remove(&id);
+            self.views.values_mut().for_each(|view| view.set(id, None));
+            return;
+        };
+        let version = (member.generation(), member.frontier(), member.status());
+        if self.members.insert(id, version) != Some(version) {
+            let mut whole = None;
+            for view in self.views.values_mut() {
+                view.update(&member, &self.hasher, &mut whole);
+            }
+        }
+    }
+
+    /// Like [`Self::take`], but copies only the members that may have changed, as far as it knows them.
+    pub(super) fn take_changes(&mut self, node: &Node, id: WaiterId) -> Option<ViewChanges> {
+        self.take_view(id)?;
+        let view = self.views.get_mut(&id)?;
+        let Some(changed) = view.changed.replace(BTreeSet::new()) else {
+            let members = view.members(node).map(|member| member.snapshot());
+            return Some(ViewChanges::All(members.collect()));
+        };
+        let changes = changed.into_iter().map(|id| {
+            let member = node.member(id).filter(|_| view.hashes.contains_key(&id));
+            (id, member.map(|it| it.snapshot()))
+        });
+        Some(ViewChanges::Some(changes.collect()))
     }
 
     /// The members of a watch's view, if that differs from the one that the watch last took.
@@ -163,6 +195,15 @@ impl View {
             Some(hash) => self.hashes.insert(id, hash),
             None => self.hashes.remove(&id),
         };
+        if old != hash
+            && let Some(changed) = &mut self.changed
+        {
+            changed.insert(id);
+            // Members that come and go must not accumulate while the consumer is stalled.
+            if changed.len() > self.hashes.len() {
+                self.changed = None;
+            }
+        }
         self.sum = (self.sum.wrapping_sub(old.unwrap_or(0))).wrapping_add(hash.unwrap_or(0));
     }
 }

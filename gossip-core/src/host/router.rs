@@ -11,6 +11,7 @@ use core::time::Duration;
 
 use siphasher::sip::SipHasher13;
 
+use super::consumers::Consumers;
 use super::leases::Leased;
 use super::reply::decode;
 use super::waiters::{WaiterId, Waiters};
@@ -40,8 +41,10 @@ const WITHDRAWAL_TIME: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(super) struct Router {
     subscriptions: BTreeMap<WaiterId, Events>,
-    /// The topic of each subscription that receives only broadcasts.
-    broadcast_topics: BTreeMap<WaiterId, Key>,
+    /// The subscriptions that receive all events.
+    unfiltered: BTreeSet<WaiterId>,
+    /// Those that receive only the broadcasts of a topic.
+    listeners: Consumers,
     /// Holds at most one answer per target.
     open_queries: BTreeMap<QueryId, OpenQuery>,
     topics: BTreeMap<Key, Topic>,
@@ -50,13 +53,13 @@ pub(super) struct Router {
     withdrawn: VecDeque<(Key, Instant)>,
     /// The queries of those topics that have yet to be refused.
     refusals: Vec<AnswerToken>,
-    /// The topic of each receiver of direct messages.
-    receivers: BTreeMap<WaiterId, Key>,
+    /// The receivers of direct messages.
+    receivers: Consumers,
     sends: BTreeMap<MessageId, PendingSend>,
     first_id: u64,
     /// Whether the node's own event queue has lost its consumer.
     is_queue_closed: bool,
-    /// Whether the consumers of queries have changed since the node last learned their topics.
+    /// Whether a consumer of all queries has come or gone since the node last learned the topics.
     is_served_stale: bool,
 }
 
@@ -110,22 +113,23 @@ impl Router {
         WaiterId(id.wrapping_sub(self.first_id))
     }
 
-    pub(super) fn subscribe(&mut self, node: &mut Node, id: WaiterId) {
+    /// Adds a subscription to all events, or to the broadcasts of a topic.
+    pub(super) fn subscribe(&mut self, node: &mut Node, id: WaiterId, topic: Option<Key>) {
         let queue = Events::with_byte_limit(node.event_capacity(), MAX_SUBSCRIPTION_BYTES);
         self.subscriptions.insert(id, queue);
-        self.is_served_stale = true;
+        if let Some(topic) = topic {
+            self.listeners.insert(id, topic);
+        } else {
+            self.is_served_stale |= self.unfiltered.is_empty();
+            self.unfiltered.insert(id);
+        }
         node.divert_events();
-    }
-
-    pub(super) fn subscribe_to_broadcasts(&mut self, node: &mut Node, id: WaiterId, topic: Key) {
-        self.subscribe(node, id);
-        self.broadcast_topics.insert(id, topic);
     }
 
     pub(super) fn unsubscribe(&mut self, id: WaiterId) {
         self.subscriptions.remove(&id);
-        self.broadcast_topics.remove(&id);
-        self.is_served_stale = true;
+        self.listeners.remove(id);
+        self.is_served_stale |= self.unfiltered.remove(&id) && self.unfiltered.is_empty();
     }
 
     /// Records that nothing reads the node's own event queue any more.
@@ -136,7 +140,7 @@ impl Router {
 
     /// The only topics whose queries have a consumer. `None` if one reads all events.
     fn served_topics(&self) -> Option<BTreeSet<Key>> {
-        let has_subscriber = self.subscriptions.len() > self.broadcast_topics.len();
+        let has_subscriber = !self.unfiltered.is_empty();
         (self.is_queue_closed && !has_subscriber).then(|| self.topics.keys().cloned().collect())
     }
 
@@ -168,8 +172,8 @@ impl Router {
     }
 
     pub(super) fn serve(&mut self, node: &mut Node, topic: Key, id: WaiterId) {
+        node.add_served_topic(&topic);
         self.topics.entry(topic).or_default().servers.insert(id);
-        self.is_served_stale = true;
         node.divert_events();
     }
 
@@ -211,8 +215,8 @@ impl Router {
             topic.servers.is_empty()
         });
         let is_refused = self.is_queue_closed || self.is_withdrawn(topic);
-        if is_last && let Some(topic) = self.topics.remove(topic) {
-            self.is_served_stale = true;
+        if is_last && let Some((name, topic)) = self.topics.remove_entry(topic) {
+            node.remove_served_topic(&name);
             for query in topic.queries {
                 if is_refused {
                     abandoned.push(query.token);
@@ -239,19 +243,21 @@ impl Router {
     }
 
     pub(super) fn stop_receiving(&mut self, node: &mut Node, id: WaiterId) {
-        if let Some(topic) = self.receivers.remove(&id)
-            && !self.receivers.values().any(|other| *other == topic)
+        if let Some(topic) = self.receivers.remove(id)
+            && self.receivers.of(&topic).next().is_none()
         {
             node.release_topic(&topic);
         }
     }
 
-    /// Wakes the receivers whose topic has a message.
-    pub(super) fn wake_receivers(&self, node: &Node, waiters: &mut Waiters) {
-        for (id, topic) in &self.receivers {
-            if node.has_topic_message(topic) {
-                waiters.wake_one(*id);
-            }
+    /// Wakes the receivers whose topic has got a message.
+    pub(super) fn wake_receivers(&self, node: &mut Leased<Node>, waiters: &mut Waiters) {
+        while node.has_due_topic()
+            && let Some(topic) = node.pop_due_topic()
+        {
+            self.receivers
+                .of(&topic)
+                .for_each(|id| waiters.wake_one(id));
         }
     }
 
@@ -290,18 +296,7 @@ impl Router {
             let Some(event) = self.claim(event, waiters) else {
                 continue;
             };
-            for (id, queue) in &mut self.subscriptions {
-                let topic = self.broadcast_topics.get(id);
-                if topic.is_some_and(|topic| !concerns_topic(&event, topic)) {
-                    continue;
-                }
-                let lost = queue.lost();
-                queue.push(event.clone());
-                if queue.lost() != lost {
-                    log!(debug, node.logger(), "watch", "a subscription lagged");
-                }
-                waiters.wake_one(*id);
-            }
+            self.publish(node, &event, waiters);
             node.queue_event(event);
         }
         // Once its queue is closed, the node refuses withdrawn topics by itself.
@@ -311,6 +306,27 @@ impl Router {
             || !self.topics.is_empty();
         if !has_consumer && !must_refuse {
             node.stop_diverting();
+        }
+    }
+
+    /// Copies an event to the subscriptions that it concerns.
+    fn publish(&mut self, node: &mut Leased<Node>, event: &Event, waiters: &mut Waiters) {
+        let listeners: Vec<WaiterId> = match event {
+            Event::Broadcast { name, .. } => self.listeners.of(name).collect(),
+            // The loss may include a broadcast of any topic.
+            Event::BroadcastsMissed { .. } => self.listeners.all().collect(),
+            _ => Vec::new(),
+        };
+        for id in self.unfiltered.iter().copied().chain(listeners) {
+            let Some(queue) = self.subscriptions.get_mut(&id) else {
+                continue;
+            };
+            let lost = queue.lost();
+            queue.push(event.clone());
+            if queue.lost() != lost {
+                log!(debug, node.logger(), "watch", "a subscription lagged");
+            }
+            waiters.wake_one(id);
         }
     }
 
@@ -338,14 +354,6 @@ impl Router {
             return None;
         }
         Some(event)
-    }
-}
-
-/// Whether an event is a broadcast of `topic`, or reports a loss that may include one.
-fn concerns_topic(event: &Event, topic: &Key) -> bool {
-    match event {
-        Event::Broadcast { name, .. } => name == topic,
-        event => matches!(event, Event::BroadcastsMissed { .. }),
     }
 }
 

@@ -5,7 +5,6 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::state::Host;
-use crate::adapter::paging::read_page;
 use crate::adapter::write_error::WriteError;
 use crate::api::command::Command;
 use crate::base::key_value::{Key, Policy, Value};
@@ -70,15 +69,12 @@ impl<'a> SharedSet<'a> {
         key.is_ok_and(|key| self.host.read_map(|node| node.get(&key).is_some()))
     }
 
-    /// The elements in order. Writes and the event loop wait while they are copied.
+    /// The elements in order, at one instant. See [`MapView::entries`](super::MapView::entries).
     #[must_use]
     pub fn list(&self) -> Vec<String> {
-        read_page(
-            |view| self.host.read_map(view),
-            (self.prefix.as_str(), ""),
-            usize::MAX,
-            |_, key, _| self.strip(key).map(String::from),
-        )
+        let entries = self.host.list(&self.prefix);
+        let elements = entries.iter().filter_map(|(key, _)| self.element_of(key));
+        elements.map(String::from).collect()
     }
 
     /// The prefix of this set's map keys, for watching them.

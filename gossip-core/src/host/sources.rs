@@ -200,7 +200,7 @@ impl Host {
     pub fn subscribe(&self) -> Subscription {
         let waiter = Waiter::new(self, Interest::Item);
         let state = &mut *self.lock();
-        state.router.subscribe(&mut state.node, waiter.id());
+        state.router.subscribe(&mut state.node, waiter.id(), None);
         Subscription(waiter)
     }
 
@@ -212,7 +212,9 @@ impl Host {
         let topic = Key::parse_short(topic)?;
         let waiter = Waiter::new(self, Interest::Item);
         let state = &mut *self.lock();
-        (state.router).subscribe_to_broadcasts(&mut state.node, waiter.id(), topic);
+        state
+            .router
+            .subscribe(&mut state.node, waiter.id(), Some(topic));
         Ok(Subscription(waiter))
     }
 

@@ -19,6 +19,7 @@ use super::platform::{Network, Storage};
 use super::request_counts::RequestCounts;
 use super::request_table::Requests;
 use super::router::Router;
+use super::state_watchers::StateWatchers;
 use super::waiters::{Interest, Released, WaiterId, Waiters};
 use crate::adapter::clock::Clock;
 use crate::adapter::convergence::Convergence;
@@ -27,7 +28,7 @@ use crate::adapter::faults::Faults;
 use crate::adapter::items::{CloseError, NameTaken};
 use crate::api::command::{Command, CommandError};
 use crate::base::time::{Instant, UnixTime};
-use crate::node::{Node, Patience, ReplicationWait, StateWatcher};
+use crate::node::{Node, Patience, ReplicationWait};
 
 /// A shared reference to a node. Unlike an [`Owner`](super::Owner), it does not keep it running.
 #[derive(Clone, Debug)]
@@ -83,7 +84,7 @@ pub(super) struct State {
     pub(super) waiters: Waiters,
     pub(super) router: Router,
     pub(super) member_views: MemberViews,
-    pub(super) state_watchers: BTreeMap<WaiterId, StateWatcher>,
+    pub(super) state_watchers: StateWatchers,
     /// Each replication wait, with the number of members that it needs.
     pub(super) replication_waits: BTreeMap<WaiterId, (ReplicationWait, usize)>,
     pub(super) requests: Requests,
@@ -134,7 +135,7 @@ impl Host {
             waiters: Waiters::default(),
             router,
             member_views: MemberViews::default(),
-            state_watchers: BTreeMap::new(),
+            state_watchers: StateWatchers::default(),
             replication_waits: BTreeMap::new(),
             requests: Requests::default(),
             offers: Offers::default(),
@@ -299,16 +300,16 @@ impl State {
             self.is_map_awaited = false;
             self.waiters.wake(Interest::Item);
         }
-        self.router.wake_receivers(&self.node, &mut self.waiters);
+        self.router
+            .wake_receivers(&mut self.node, &mut self.waiters);
         self.member_views.refresh(&self.node, &mut self.waiters);
-        for id in self.node.changed_watches() {
+        while self.node.has_due_watch()
+            && let Some(id) = self.node.pop_due_watch()
+        {
             self.waiters.wake_one(WaiterId(id));
         }
-        for (id, watcher) in &self.state_watchers {
-            if self.node.is_state_watch_due(watcher) {
-                self.waiters.wake_one(*id);
-            }
-        }
+        self.state_watchers
+            .wake_due(&mut self.node, &mut self.waiters);
         if self.node.has_event() {
             self.waiters.wake(Interest::Event);
         }

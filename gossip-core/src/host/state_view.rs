@@ -239,7 +239,7 @@ impl Stream for StateWatch {
             if !*has_begun {
                 return None;
             }
-            let watcher = state.state_watchers.get_mut(&waiter.id())?;
+            let watcher = state.state_watchers.get_mut(waiter.id())?;
             state.node.poll_state_watch(watcher)
         })
     }
@@ -250,7 +250,7 @@ iterable!(StateWatch);
 impl Drop for StateWatch {
     fn drop(&mut self) {
         let state = &mut *self.waiter.lock();
-        if let Some(watcher) = state.state_watchers.remove(&self.waiter.id()) {
+        if let Some(watcher) = state.state_watchers.remove(self.waiter.id()) {
             state.node.end_state_watch(watcher);
         }
     }

@@ -88,6 +88,19 @@ impl Node {
         self.queries.responder.set_served(topics);
     }
 
+    /// Adds a topic to those of [`Node::set_served_topics`], if it has any.
+    pub(crate) fn add_served_topic(&mut self, topic: &Key) {
+        if let Some(topics) = self.queries.responder.served_mut() {
+            topics.insert(topic.clone());
+        }
+    }
+
+    pub(crate) fn remove_served_topic(&mut self, topic: &Key) {
+        if let Some(topics) = self.queries.responder.served_mut() {
+            topics.remove(topic);
+        }
+    }
+
     /// Whether the queries of a topic are accepted.
     pub(crate) fn serves(&self, topic: &Key) -> bool {
         self.queries.responder.is_served(topic)

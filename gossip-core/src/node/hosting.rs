@@ -121,9 +121,14 @@ impl Node {
         self.shared_map.map_mut().remove_watch(id);
     }
 
-    /// The watches that have changed keys or have overflowed.
-    pub(crate) fn changed_watches(&self) -> impl Iterator<Item = u64> {
-        self.shared_map.map().changed_watches()
+    /// Whether [`Node::pop_due_watch`] has a watch.
+    pub(crate) fn has_due_watch(&self) -> bool {
+        self.shared_map.map().has_due_watch()
+    }
+
+    /// Takes a watch that has changed since its watcher found it unchanged.
+    pub(crate) fn pop_due_watch(&mut self) -> Option<u64> {
+        self.shared_map.map_mut().pop_due_watch()
     }
 
     /// Whether a watch has lost changes since the last call.
@@ -149,8 +154,14 @@ impl Node {
         (self.direct.inbox).release(&self.env, &mut self.effects, topic);
     }
 
-    pub(crate) fn has_topic_message(&self, topic: &Key) -> bool {
-        self.direct.inbox.has_topic_message(topic)
+    /// Whether [`Node::pop_due_topic`] has a topic.
+    pub(crate) fn has_due_topic(&self) -> bool {
+        self.direct.inbox.has_due_topic()
+    }
+
+    /// Takes a claimed topic whose empty queue has got a message.
+    pub(crate) fn pop_due_topic(&mut self) -> Option<Key> {
+        self.direct.inbox.pop_due_topic()
     }
 
     /// Takes the next message of a claimed topic: its sender, topic and payload.

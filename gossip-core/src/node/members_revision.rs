@@ -1,4 +1,4 @@
-//! Lets watches skip an unchanged member table.
+//! Lets watches visit only the members that have changed.
 
 use alloc::vec::Vec;
 
@@ -20,5 +20,19 @@ impl Node {
             table: self.members.table.revision(),
             suspects: self.failure.suspects().collect(),
         }
+    }
+
+    /// The members that may have changed from an earlier revision to the current one, possibly with
+    /// duplicates. `None` if there are too many to know.
+    pub(crate) fn members_between(
+        &self,
+        earlier: &MembersRevision,
+        current: &MembersRevision,
+    ) -> Option<Vec<NodeId>> {
+        let mut ids: Vec<NodeId> = self.members.table.changed_since(earlier.table)?.collect();
+        if earlier.suspects != current.suspects {
+            ids.extend(earlier.suspects.iter().chain(&current.suspects));
+        }
+        Some(ids)
     }
 }

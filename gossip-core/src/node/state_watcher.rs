@@ -76,6 +76,13 @@ pub struct StateWatcher {
     revision: Option<(MembersRevision, u64)>,
 }
 
+#[cfg(feature = "std")]
+impl StateWatcher {
+    pub(crate) const fn id(&self) -> u64 {
+        self.id
+    }
+}
+
 impl Node {
     /// Starts to watch the keys that start with `prefix` in the state of all members, including
     /// this node. Drain [`Node::poll_state_watch`] after each input.
@@ -112,27 +119,38 @@ impl Node {
         }
     }
 
-    /// Whether polling a watch may yield an update.
+    /// Whether [`Node::pop_due_state_watch`] has a watch.
     #[cfg(feature = "std")]
-    pub(crate) fn is_state_watch_due(&self, watcher: &StateWatcher) -> bool {
-        let mut changed = self.shared_map.map().section_watches().changed(watcher.id);
-        changed.next().is_some() || watcher.revision != Some(self.state_revision())
+    pub(crate) fn has_due_state_watch(&self) -> bool {
+        self.shared_map.map().section_watches().has_due()
     }
 
-    fn state_revision(&self) -> (MembersRevision, u64) {
+    /// Takes the [id](StateWatcher::id) of a watch in which a key has changed.
+    #[cfg(feature = "std")]
+    pub(crate) fn pop_due_state_watch(&mut self) -> Option<u64> {
+        self.shared_map.section_watches().pop_due()
+    }
+
+    /// If this changes, any watch may have an update.
+    pub(crate) fn state_revision(&self) -> (MembersRevision, u64) {
         let sections = self.shared_map.map().section_watches().revision();
         (self.members_revision(), sections)
     }
 
     fn begin_pass(&self, watcher: &mut StateWatcher) {
-        let (map, revision) = (self.shared_map.map(), Some(self.state_revision()));
+        let map = self.shared_map.map();
         let changed = map.section_watches().changed(watcher.id);
         watcher.pass.extend(changed.map(|section| section.owner));
-        if watcher.revision != revision {
-            watcher.revision = revision;
-            watcher.pass.extend(map.sections().map(|(it, _)| it.owner));
-            watcher.pass.extend(watcher.followed.keys());
+        let (members, sections) = self.state_revision();
+        let before = watcher.revision.take().filter(|(_, it)| *it == sections);
+        match before.and_then(|(before, _)| self.members_between(&before, &members)) {
+            Some(ids) => watcher.pass.extend(ids),
+            None => {
+                watcher.pass.extend(map.sections().map(|(it, _)| it.owner));
+                watcher.pass.extend(watcher.followed.keys());
+            }
         }
+        watcher.revision = Some((members, sections));
     }
 
     /// Makes a watch follow an owner's current section, and takes its changed keys. `None` if they

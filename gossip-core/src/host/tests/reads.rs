@@ -219,3 +219,39 @@ fn a_waiting_event_loop_goes_before_later_calls() {
         });
     }
 }
+
+#[test]
+fn a_large_listing_shows_one_instant_although_a_writer_runs_between_its_steps() {
+    let (owner, _events, _driver) = joining(None);
+    let map = MapView::new(&owner);
+    for number in 0..6000 {
+        map.put(alloc::format!("k/{number:04}"), "0").unwrap();
+    }
+    let is_done = AtomicU32::new(0);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            for round in (1..).take_while(|_| is_done.load(SeqCst) == 0) {
+                let value = Value::new(alloc::format!("{round}")).unwrap();
+                let batch = AtomicBatch::new()
+                    .put(Key::new("k/0000").unwrap(), value.clone())
+                    .put(Key::new("k/5999").unwrap(), value)
+                    .delete(Key::new(&alloc::format!("k/0000-{}", round - 1)).unwrap())
+                    .put(
+                        Key::new(&alloc::format!("k/0000-{round}")).unwrap(),
+                        Value::default(),
+                    );
+                owner.command(batch.into()).unwrap();
+            }
+        });
+        while map.get("k/0000").unwrap() == "0" {
+            thread::yield_now();
+        }
+        let listings: Vec<_> = (0..3).map(|_| map.entries("k/")).collect();
+        is_done.store(1, SeqCst);
+        for listing in listings {
+            assert_eq!(listing.len(), 6001);
+            assert_eq!(listing[0].1, listing[6000].1);
+            assert!(listing.is_sorted_by(|a, b| a.0 < b.0));
+        }
+    });
+}

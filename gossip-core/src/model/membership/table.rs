@@ -60,6 +60,10 @@ use unreported::Unreported;
 /// The number of members above which a cluster counts as large.
 const LARGE_CLUSTER_MEMBERS: usize = 256;
 
+/// The number of changes for which the table remembers the member.
+#[cfg(feature = "map")]
+const MAX_REVISED: usize = 256;
+
 /// The permission to write a member's log, state and datacenter.
 pub(crate) struct TableKey(());
 
@@ -94,6 +98,9 @@ pub(crate) struct Table {
     changes: Option<Vec<NodeId>>,
     /// Rises, and wraps, with every change of a member that the application can see.
     revision: u32,
+    /// The member that each of the latest revisions has changed, oldest first.
+    #[cfg(feature = "map")]
+    revised: alloc::collections::VecDeque<NodeId>,
 }
 
 impl Table {
@@ -119,6 +126,8 @@ impl Table {
             min_neighbours: DEFAULT_NEIGHBOURS,
             changes: None,
             revision: 0,
+            #[cfg(feature = "map")]
+            revised: alloc::collections::VecDeque::new(),
         }
     }
 
@@ -147,12 +156,31 @@ impl Table {
         self.revision
     }
 
-    pub(crate) const fn raise_revision(&mut self) {
+    /// The members that have changed since a revision. `None` if that is too long ago.
+    #[cfg(feature = "map")]
+    pub(crate) fn changed_since(&self, revision: u32) -> Option<impl Iterator<Item = NodeId>> {
+        let count = usize::try_from(self.revision.wrapping_sub(revision)).ok()?;
+        let start = self.revised.len().checked_sub(count)?;
+        Some(self.revised.range(start..).copied())
+    }
+
+    /// Records a change of a member that the application can see.
+    fn raise_revision(&mut self, id: NodeId) {
         self.revision = self.revision.wrapping_add(1);
+        #[cfg(feature = "map")]
+        {
+            // After more changes than there are members, a watch may as well visit them all.
+            if self.revised.len() >= self.records.len().min(MAX_REVISED) {
+                self.revised.pop_front();
+            }
+            self.revised.push_back(id);
+        }
+        #[cfg(not(feature = "map"))]
+        let _ = id;
     }
 
     fn record_change(&mut self, id: NodeId) {
-        self.raise_revision();
+        self.raise_revision(id);
         if let Some(changes) = &mut self.changes {
             changes.push(id);
         }
@@ -348,6 +376,7 @@ impl Table {
         report: Report,
     ) -> Option<&Record> {
         let slot = self.slot(id)?;
+        self.raise_revision(id);
         let record = self.records.get_mut(position(slot))?;
         record.report(TableKey(()), report);
         self.unreported.update(record);

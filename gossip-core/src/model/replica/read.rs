@@ -238,7 +238,7 @@ impl Map {
     ) -> impl Iterator<Item = (&'a str, Option<Reading<'a>>)> + 'a {
         let (Ok(start) | Err(start)) = self.writes.find(prefix.max(after));
         self.writes
-            .firsts_from(start)
+            .firsts_near_values(start)
             .enumerate()
             .filter(|(n, first)| {
                 n % TOMBSTONE_STRIDE == 0 || !self.writes.is_lone_tombstone(*first)

@@ -37,6 +37,9 @@ pub(crate) struct Inbox {
     /// The topics that have their own consumer. Each has its own queue and limit, so that a stalled
     /// consumer blocks no other.
     claimed: BTreeMap<Key, Unpolled>,
+    /// The claimed topics whose consumers may have found them empty, and must look again.
+    #[cfg(feature = "std")]
+    due: alloc::collections::BTreeSet<Key>,
     /// Whether the common queue has lost its consumer. It then only keeps messages for later claims.
     is_closed: bool,
 }
@@ -156,6 +159,10 @@ impl Inbox {
         payload: Value,
     ) {
         count(&mut effects.metrics.messages_received);
+        #[cfg(feature = "std")]
+        if self.claimed.get(&topic).is_some_and(VecDeque::is_empty) {
+            self.due.insert(topic.clone());
+        }
         let queue = self.claimed.get_mut(&topic).unwrap_or(&mut self.unpolled);
         queue.push_back((from, topic, payload));
     }
@@ -234,9 +241,11 @@ impl Inbox {
         self.claimed.values().any(|queue| !queue.is_empty())
     }
 
-    pub(crate) fn has_topic_message(&self, topic: &Key) -> bool {
-        self.claimed
-            .get(topic)
-            .is_some_and(|queue| !queue.is_empty())
+    pub(crate) fn has_due_topic(&self) -> bool {
+        !self.due.is_empty()
+    }
+
+    pub(crate) fn pop_due_topic(&mut self) -> Option<Key> {
+        self.due.pop_first()
     }
 }

@@ -172,7 +172,6 @@ impl Failure {
         effects: &mut Effects,
         id: NodeId,
     ) -> ReportKind {
-        members.table.raise_revision();
         if let Some(record) = members.table.get_mut(id) {
             effects.stale.neighbours |= record.end_doubt(DoubtKey(()));
         }

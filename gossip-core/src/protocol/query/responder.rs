@@ -338,6 +338,11 @@ impl Responder {
     }
 
     #[cfg(feature = "std")]
+    pub(crate) const fn served_mut(&mut self) -> Option<&mut BTreeSet<Key>> {
+        self.served.as_mut()
+    }
+
+    #[cfg(feature = "std")]
     pub(crate) const fn set_own_requests(&mut self, unanswered: usize) {
         self.has_own_requests = unanswered > 0;
     }

@@ -84,7 +84,10 @@ impl Map {
     }
 
     /// The resets of the key whose writes start at `first`.
-    pub(super) fn resets_of(&self, first: WriteSlot) -> impl Iterator<Item = Write<'_>> {
+    pub(in crate::model::replica) fn resets_of(
+        &self,
+        first: WriteSlot,
+    ) -> impl Iterator<Item = Write<'_>> {
         let siblings = self.writes.siblings(first);
         let tombstones = siblings.filter(|(slot, _)| self.writes.is_tombstone(*slot));
         let tombstones = tombstones.map(|(_, held)| held.write());

@@ -227,7 +227,7 @@ impl Map {
         }
         self.expiries.remove(position, bytes);
         let watched = self.before_change(&key);
-        self.writes.rewrite(slot, erased);
+        self.writes.erase(key_pos, slot, erased);
         if let Some(held) = self.writes.get(slot) {
             self.garbage.add_tombstone(slot, held);
         }

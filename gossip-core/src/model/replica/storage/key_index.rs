@@ -7,6 +7,7 @@
 //! Invariants:
 //! - No page is empty.
 //! - A page has one head per slot. The index has one head per page, except for the first page.
+//! - A page counts its writes that have a value, visible or hidden.
 //! - `len` counts the keys of all pages.
 
 use alloc::boxed::Box;
@@ -37,6 +38,8 @@ struct Page {
     heads: Heads<u64>,
     /// The first write of each key.
     slots: Vec<WriteSlot>,
+    /// The number of its keys' writes that have a value.
+    values: usize,
 }
 
 /// The position of a key, or its insertion point.
@@ -49,6 +52,12 @@ pub(crate) struct KeyPosition {
 fn key_at(slab: &Slab, slot: WriteSlot) -> &[u8] {
     debug_assert!(slab.get(slot).is_some(), "a key goes with its last write");
     slab.get(slot).map_or(&[], Held::key)
+}
+
+/// The number of writes with a value in the lists that start at `firsts`.
+fn count_values(slab: &Slab, firsts: &[WriteSlot]) -> usize {
+    let writes = firsts.iter().flat_map(|first| slab.linked(*first));
+    writes.filter(|(slot, _)| !slab.is_tombstone(*slot)).count()
 }
 
 impl Page {
@@ -88,11 +97,14 @@ impl Page {
             .slots
             .split_off(MAX_PAGE_KEYS.saturating_mul(3).div_euclid(4));
         self.slots.shrink_to_fit();
+        let values = count_values(slab, &slots);
+        self.values = self.values.saturating_sub(values);
         let lower_bound = slots.first().map_or(&[][..], |slot| key_at(slab, *slot));
         let mut upper = Self {
             lower_bound: lower_bound.into(),
             heads: Heads::default(),
             slots,
+            values,
         };
         upper.make_heads(slab);
         self.make_heads(slab);
@@ -167,6 +179,9 @@ impl KeyIndex {
             debug_assert!(false, "`find` gives one of the pages");
             return;
         };
+        page.values = page
+            .values
+            .saturating_add((!slab.is_tombstone(slot)).into());
         if let Some(upper) = page.insert(slab, key_pos.index, slot) {
             self.insert_page(key_pos.page.saturating_add(1), upper);
         }
@@ -177,11 +192,27 @@ impl KeyIndex {
         let first = self.first(key_pos);
         slab.link(slot, first);
         self.set(key_pos, slot);
+        if let Some(page) = self.pages.get_mut(key_pos.page) {
+            page.values = page
+                .values
+                .saturating_add((!slab.is_tombstone(slot)).into());
+        }
+    }
+
+    /// Records that a write of the key at `key_pos` has lost its value, or is about to be unlinked.
+    pub(crate) fn uncount_value(&mut self, key_pos: KeyPosition) {
+        if let Some(page) = self.pages.get_mut(key_pos.page) {
+            debug_assert!(page.values > 0, "every value is counted");
+            page.values = page.values.saturating_sub(1);
+        }
     }
 
     /// Unlinks a write from the key at `key_pos`, without removing it from the slab. Returns
     /// whether it was the last one, in which case the key is removed.
     pub(crate) fn take(&mut self, slab: &mut Slab, key_pos: KeyPosition, slot: WriteSlot) -> bool {
+        if !slab.is_tombstone(slot) {
+            self.uncount_value(key_pos);
+        }
         let next = slab.get(slot).map_or(NO_SLOT, |held| held.next);
         let first = self.first(key_pos);
         if first != slot {
@@ -223,10 +254,22 @@ impl KeyIndex {
 
     /// The first write of each key from `key_pos` on, in key order.
     pub(crate) fn from(&self, key_pos: KeyPosition) -> impl Iterator<Item = WriteSlot> {
-        self.pages
-            .iter()
-            .skip(key_pos.page)
-            .enumerate()
+        self.slots_from(key_pos, 0)
+    }
+
+    /// Like [`from`](Self::from), but skips the pages that have only tombstones.
+    pub(crate) fn near_values_from(&self, key_pos: KeyPosition) -> impl Iterator<Item = WriteSlot> {
+        self.slots_from(key_pos, 1)
+    }
+
+    fn slots_from(
+        &self,
+        key_pos: KeyPosition,
+        min_values: usize,
+    ) -> impl Iterator<Item = WriteSlot> {
+        let pages = self.pages.iter().skip(key_pos.page).enumerate();
+        pages
+            .filter(move |(_, page)| page.values >= min_values)
             .flat_map(move |(n, page)| {
                 let start = if n == 0 { key_pos.index } else { 0 };
                 page.slots.get(start..).unwrap_or_default()
@@ -245,6 +288,7 @@ impl KeyIndex {
         assert!(self.from(start).map(key).is_sorted_by(|a, b| a < b));
         for page in &self.pages {
             assert!(!page.slots.is_empty() && page.slots.len() <= MAX_PAGE_KEYS);
+            assert_eq!(page.values, count_values(slab, &page.slots));
             let heads = page.slots.iter().map(|slot| page.heads.head(key(*slot)));
             assert!(heads.eq(page.heads.list.iter().copied()));
         }

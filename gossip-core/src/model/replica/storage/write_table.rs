@@ -64,6 +64,14 @@ impl WriteTable {
         self.key_index.from(key_pos)
     }
 
+    /// Like [`firsts_from`](Self::firsts_from), but may skip keys that have only tombstones.
+    pub(crate) fn firsts_near_values(
+        &self,
+        key_pos: KeyPosition,
+    ) -> impl Iterator<Item = WriteSlot> {
+        self.key_index.near_values_from(key_pos)
+    }
+
     /// Stores a write as the first of its key. `key_pos` is the result of [`find`](Self::find).
     /// `None` if the slab is full.
     pub(crate) fn insert(
@@ -87,9 +95,20 @@ impl WriteTable {
         Some((self.slab.remove(slot)?, was_last))
     }
 
-    /// Replaces the encoding of a write by one with the same key.
+    /// Replaces the encoding of a write by one with the same key and value.
     pub(crate) fn rewrite(&mut self, slot: WriteSlot, bytes: Box<[u8]>) {
+        let was_tombstone = self.slab.is_tombstone(slot);
         self.slab.rewrite(slot, bytes);
+        debug_assert_eq!(self.slab.is_tombstone(slot), was_tombstone);
+    }
+
+    /// Replaces a value of the key at `key_pos` by its tombstone.
+    pub(crate) fn erase(&mut self, key_pos: KeyPosition, slot: WriteSlot, tombstone: Box<[u8]>) {
+        if !self.slab.is_tombstone(slot) {
+            self.key_index.uncount_value(key_pos);
+        }
+        self.slab.rewrite(slot, tombstone);
+        debug_assert!(self.slab.is_tombstone(slot));
     }
 
     /// Records a write's position in the apply order.

@@ -103,4 +103,10 @@ fn a_listing_decodes_few_of_the_tombstones_that_it_passes() {
     let keys: Vec<_> = a.prefix(b"k").map(|(key, _)| key).collect();
     assert_eq!(keys, ["k007", "k307", "k500", "k501", "k607", "k907"]);
     assert!((16..30).contains(&a.scan_after(b"k", b"").count()));
+
+    // Pages without a value are not visited at all.
+    for (time, name) in (4000..).zip(["k007", "k307", "k500", "k501", "k607"]) {
+        a.put(at(time), &key(name), Put::delete(Policy::LastWriteWins));
+    }
+    assert!((1..6).contains(&a.scan_after(b"k", b"").count()));
 }

@@ -69,5 +69,6 @@ fn a_watch_survives_an_overflow_of_the_change_queue() {
     assert_eq!(take_watched(&mut a), [(key("w/1"), None)].into());
     a.tick(UnixTime::from_millis(500));
     assert_eq!(take_watched(&mut a), present, "the clock was set back");
-    assert_eq!(a.changed_watches().count(), 0);
+    assert!(a.pop_due_watch().is_some());
+    assert!(!a.has_due_watch());
 }

@@ -37,8 +37,10 @@ impl Map {
             (by, write.stamp) == (origin, stamp) && is_covering(&write)
         };
         // A put over a counter follows a reset with the same stamp. Together they are one change.
-        let by_reset = self.changes.retract(&key, origin.id, stamp);
-        let old = by_reset.map_or(old, |change| change.old);
+        let follows_reset =
+            self.has_had_merge_writes && self.resets_of(first).any(|it| it.stamp == stamp);
+        let by_reset = follows_reset.then(|| self.changes.retract(&key, origin.id, stamp));
+        let old = by_reset.flatten().map_or(old, |change| change.old);
         if concurrent
             && let Some(conflict) = self.conflict(&key, first)
             && !self.writes_of(first).any(is_new_cover)

@@ -17,10 +17,10 @@ pub(crate) struct Before(Key, Option<Value>);
 impl Map {
     /// Starts to track the keys with a prefix.
     pub(crate) fn add_watch(&mut self, id: u64, prefix: &str) {
-        let staged = self.watches.add(id, prefix);
+        self.watches.add(id, prefix);
         if self.merge.is_some() {
             // The keys that the delta has touched so far are unknown.
-            staged.overflow();
+            self.watches.stage_all(id);
         }
     }
 
@@ -28,9 +28,14 @@ impl Map {
         self.watches.remove(id);
     }
 
-    /// The watches that have changed keys or have overflowed.
-    pub(crate) fn changed_watches(&self) -> impl Iterator<Item = u64> {
-        self.watches.changed()
+    /// Whether [`Map::pop_due_watch`] has a watch.
+    pub(crate) fn has_due_watch(&self) -> bool {
+        self.watches.has_due()
+    }
+
+    /// Takes a watch that has changed since its watcher found it unchanged.
+    pub(crate) fn pop_due_watch(&mut self) -> Option<u64> {
+        self.watches.pop_due()
     }
 
     /// Whether a watch has lost changes since the last call.

@@ -4,6 +4,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 
+use super::prefix_index::PrefixIndex;
 use super::watch_set::KeySet;
 use crate::base::key_value::Key;
 use crate::model::replica::section::Section;
@@ -20,6 +21,9 @@ struct Watch {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SectionWatches {
     watches: BTreeMap<u64, Watch>,
+    index: PrefixIndex,
+    /// The watches that have got a change since their watchers were last woken.
+    due: BTreeSet<u64>,
     next_id: u64,
     revision: u64,
 }
@@ -29,11 +33,26 @@ impl SectionWatches {
     pub(crate) fn add(&mut self, prefix: &str) -> u64 {
         self.next_id = self.next_id.wrapping_add(1);
         self.watches.entry(self.next_id).or_default().prefix = prefix.into();
+        self.index.insert(prefix, self.next_id);
         self.next_id
     }
 
     pub(crate) fn remove(&mut self, id: u64) {
-        self.watches.remove(&id);
+        if let Some(watch) = self.watches.remove(&id) {
+            self.index.remove(&watch.prefix, id);
+            self.due.remove(&id);
+        }
+    }
+
+    #[cfg(feature = "std")]
+    pub(crate) fn has_due(&self) -> bool {
+        !self.due.is_empty()
+    }
+
+    /// Takes a watch in which a key has changed. Other changes raise the [revision](Self::revision).
+    #[cfg(feature = "std")]
+    pub(crate) fn pop_due(&mut self) -> Option<u64> {
+        self.due.pop_first()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -89,12 +108,13 @@ impl SectionWatches {
             return;
         };
         self.revision = self.revision.wrapping_add(name.is_empty().into());
-        for watch in self.watches.values_mut() {
-            if name.starts_with(watch.prefix.as_bytes())
+        for id in self.index.covering(name) {
+            if let Some(watch) = self.watches.get_mut(&id)
                 && watch.followed.contains(&section)
                 && let Ok(Ok(key)) = str::from_utf8(name).map(Key::new)
             {
                 sets(watch).entry(section).or_default().insert(&key);
+                self.due.insert(id);
             }
         }
     }
@@ -115,6 +135,7 @@ impl SectionWatches {
 
     /// Makes every watcher read its sections again.
     pub(crate) fn overflow(&mut self) {
+        self.revision = self.revision.wrapping_add(1);
         for watch in self.watches.values_mut() {
             for section in &watch.followed {
                 watch.changed.entry(*section).or_default().overflow();

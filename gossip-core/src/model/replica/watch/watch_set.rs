@@ -13,6 +13,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use core::mem::take;
 
+use super::prefix_index::PrefixIndex;
 use crate::base::key_value::Key;
 
 /// The maximum number of changed keys per watch. Beyond it, the watcher reads its prefix again.
@@ -30,6 +31,10 @@ impl KeySet {
     /// The keys, unless the set has overflowed.
     pub(super) fn into_keys(self) -> Option<BTreeSet<Key>> {
         (!self.has_overflowed).then(|| self.keys.into_iter().map(Arc::unwrap_or_clone).collect())
+    }
+
+    fn is_empty(&self) -> bool {
+        self.keys.is_empty() && !self.has_overflowed
     }
 
     pub(super) fn merge(&mut self, other: Self) {
@@ -70,84 +75,117 @@ struct KeyWatch {
 
 /// The prefix watches of a replica, by the id that the watcher chose.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KeyWatches(BTreeMap<u64, KeyWatch>);
+pub(crate) struct KeyWatches {
+    by_id: BTreeMap<u64, KeyWatch>,
+    index: PrefixIndex,
+    /// The watches that have got their first change since their watchers were last woken.
+    due: BTreeSet<u64>,
+    /// The watches that have staged keys.
+    staging: BTreeSet<u64>,
+}
 
 impl KeyWatches {
-    /// Adds a watch, and returns its staged keys.
-    pub(crate) fn add(&mut self, id: u64, prefix: &str) -> &mut KeySet {
-        let watch = self.0.entry(id).or_insert_with(|| KeyWatch {
+    /// Adds a watch with an unused id.
+    pub(crate) fn add(&mut self, id: u64, prefix: &str) {
+        self.remove(id);
+        let watch = KeyWatch {
             prefix: prefix.into(),
             changed: KeySet::default(),
             staged: KeySet::default(),
-        });
-        &mut watch.staged
+        };
+        self.by_id.insert(id, watch);
+        self.index.insert(prefix, id);
     }
 
     pub(crate) fn remove(&mut self, id: u64) {
-        self.0.remove(&id);
+        if let Some(watch) = self.by_id.remove(&id) {
+            self.index.remove(&watch.prefix, id);
+            self.due.remove(&id);
+            self.staging.remove(&id);
+        }
     }
 
-    /// The watches that have changed keys or have overflowed.
-    pub(crate) fn changed(&self) -> impl Iterator<Item = u64> {
-        (self.0.iter())
-            .filter(|(_, watch)| watch.changed.has_overflowed || !watch.changed.keys.is_empty())
-            .map(|(id, _)| *id)
+    pub(crate) fn has_due(&self) -> bool {
+        !self.due.is_empty()
+    }
+
+    /// Takes a watch whose watcher may have found it unchanged, and must look again.
+    pub(crate) fn pop_due(&mut self) -> Option<u64> {
+        self.due.pop_first()
     }
 
     pub(super) fn take_overflow(&mut self, id: u64) -> bool {
-        let watch = self.0.get_mut(&id);
+        let watch = self.by_id.get_mut(&id);
         watch.is_some_and(|watch| take(&mut watch.changed.has_overflowed))
     }
 
     pub(crate) fn pop(&mut self, id: u64) -> Option<Key> {
-        let key = self.0.get_mut(&id)?.changed.keys.pop_first();
+        let key = self.by_id.get_mut(&id)?.changed.keys.pop_first();
         key.map(Arc::unwrap_or_clone)
     }
 
     /// Records that a key reads differently.
     pub(crate) fn mark(&mut self, key: &Key) {
         let mut shared = None;
-        self.covering(key)
-            .for_each(|watch| watch.changed.insert_shared(key, &mut shared));
+        for id in self.index.covering(key.as_str().as_bytes()) {
+            if let Some(watch) = self.by_id.get_mut(&id) {
+                if watch.changed.is_empty() {
+                    self.due.insert(id);
+                }
+                watch.changed.insert_shared(key, &mut shared);
+            }
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.by_id.is_empty()
     }
 
     /// Returns `key` if any watch covers it.
     pub(crate) fn covered(&self, key: &[u8]) -> Option<Key> {
-        let mut watches = self.0.values();
-        watches.find(|watch| key.starts_with(watch.prefix.as_bytes()))?;
+        if self.is_empty() {
+            return None;
+        }
+        self.index.covering(key).next()?;
         Key::new(core::str::from_utf8(key).ok()?).ok()
-    }
-
-    fn covering<'a>(&'a mut self, key: &'a Key) -> impl Iterator<Item = &'a mut KeyWatch> {
-        let watches = self.0.values_mut();
-        watches.filter(|watch| key.as_str().starts_with(&watch.prefix))
     }
 
     /// Forgets the keys of an earlier delta that never committed.
     pub(crate) fn begin_delta(&mut self) {
-        for watch in self.0.values_mut() {
-            watch.staged = KeySet::default();
+        for id in take(&mut self.staging) {
+            if let Some(watch) = self.by_id.get_mut(&id) {
+                watch.staged = KeySet::default();
+            }
         }
     }
 
     /// Records that the delta being merged touches a key.
     pub(super) fn stage(&mut self, key: &Key) {
         let mut shared = None;
-        self.covering(key)
-            .for_each(|watch| watch.staged.insert_shared(key, &mut shared));
+        for id in self.index.covering(key.as_str().as_bytes()) {
+            if let Some(watch) = self.by_id.get_mut(&id) {
+                self.staging.insert(id);
+                watch.staged.insert_shared(key, &mut shared);
+            }
+        }
+    }
+
+    /// Records that the delta being merged may have touched any key of a watch.
+    pub(super) fn stage_all(&mut self, id: u64) {
+        if let Some(watch) = self.by_id.get_mut(&id) {
+            self.staging.insert(id);
+            watch.staged.overflow();
+        }
     }
 
     /// Takes the keys that the delta touches, just before it commits.
     pub(super) fn take_staged(&mut self) -> BTreeSet<Key> {
         let mut keys = BTreeSet::new();
-        for watch in self.0.values_mut() {
-            let staged = take(&mut watch.staged);
+        for id in take(&mut self.staging) {
+            let watch = self.by_id.get_mut(&id);
+            let staged = watch.map(|it| take(&mut it.staged)).unwrap_or_default();
             if staged.has_overflowed {
-                watch.changed.overflow();
+                self.overflow_one(id);
             }
             keys.extend(staged.keys.into_iter().map(Arc::unwrap_or_clone));
         }
@@ -157,24 +195,37 @@ impl KeyWatches {
     /// Overflows the watches that cover too many of `keys`, and returns the keys that the others
     /// cover.
     pub(crate) fn limit(&mut self, keys: &[Key]) -> BTreeSet<Key> {
-        let mut kept = BTreeSet::new();
-        for watch in self.0.values_mut() {
-            let covered = keys
-                .iter()
-                .filter(|key| key.as_str().starts_with(&watch.prefix));
-            if covered.clone().nth(MAX_CHANGED_KEYS).is_some() {
-                watch.changed.overflow();
-            } else {
-                kept.extend(covered.cloned());
-            }
+        let mut counts = BTreeMap::<u64, usize>::new();
+        for id in keys
+            .iter()
+            .flat_map(|key| self.index.covering(key.as_str().as_bytes()))
+        {
+            let count = counts.entry(id).or_default();
+            *count = count.saturating_add(1);
         }
-        kept
+        counts.retain(|_, count| *count > MAX_CHANGED_KEYS);
+        for id in counts.keys() {
+            self.overflow_one(*id);
+        }
+        let kept = keys.iter().filter(|key| {
+            let mut watches = self.index.covering(key.as_str().as_bytes());
+            watches.any(|id| !counts.contains_key(&id))
+        });
+        kept.cloned().collect()
+    }
+
+    fn overflow_one(&mut self, id: u64) {
+        if let Some(watch) = self.by_id.get_mut(&id) {
+            watch.changed.overflow();
+            self.due.insert(id);
+        }
     }
 
     /// Makes every watcher read its prefix again.
     pub(crate) fn overflow(&mut self) {
-        for watch in self.0.values_mut() {
+        for (id, watch) in &mut self.by_id {
             watch.changed.overflow();
+            self.due.insert(*id);
         }
     }
 }
