@@ -21,7 +21,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "conformance/compar
 import compare
 
 BENCHMARKS = "docs/benchmarks.md"
-METHODS = "docs/internals/benchmarking.md"
+METHODS = "BENCHMARKING.md"
 
 CARGO_RUN = "cargo run --quiet --release -p gossip-conformance --features encryption --bin"
 PEERS = "conformance/benches/peers/Cargo.toml"
@@ -218,7 +218,7 @@ PARTS: dict[str, Callable[[], object]] = {
     "backlog-plot": partial(book, "backlog"),
     "datacenters": datacenters,
     "coordinates": coordinates,
-    "amplification": partial(run, "attack", "--write docs/internals/security.md"),
+    "amplification": partial(run, "attack", "--write SECURITY-ANALYSIS.md"),
     "drawn-backlogs": drawn_backlogs,
     "staleness": staleness,
     "presets": presets,

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures how an import of 2 MB spreads from a writer with a slow uplink, beside chitchat.
 
-docs/internals/benchmarking.md describes the method.
+BENCHMARKING.md describes the method.
 """
 
 import argparse

@@ -2,7 +2,7 @@
 """Measures failure detection between real agents under partial failures, beside Serf.
 
 It prints a table of medians, and the single runs on standard error.
-docs/internals/benchmarking.md describes the method.
+BENCHMARKING.md describes the method.
 """
 
 import argparse

@@ -2,7 +2,7 @@
 """Measures map replication between real agents on shaped links, beside a plain TCP socket.
 
 By default, it prints each requirement with its figure and verdict, and exits with 1 if the program
-misses one. docs/internals/benchmarking.md describes the rows.
+misses one. BENCHMARKING.md describes the rows.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-//! The amplification table in `docs/internals/security.md`, which `attack --write` regenerates.
+//! The amplification table in `SECURITY-ANALYSIS.md`, which `attack --write` regenerates.
 
 use core::fmt;
 use core::time::Duration;

@@ -4,7 +4,7 @@
 //! - [`replay`] runs the same cluster with and without an attacker, and compares the nodes' views.
 //! - [`sockets`] attacks real nodes on loopback, and compares their views with what was written.
 //! - [`reflection`] spoofs a victim's address, and counts the traffic that nodes send there.
-//! - [`figures`] tabulates those results for `docs/internals/security.md`.
+//! - [`figures`] tabulates those results for `SECURITY-ANALYSIS.md`.
 //!
 //! Every attack is determined by a seed. The `attack` binary runs many of them.
 

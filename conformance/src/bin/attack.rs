@@ -26,7 +26,7 @@ struct Cli {
     #[arg(long, default_value_t = 24)]
     hours: u64,
     /// Measure the amplification figures instead, and write them into this page
-    /// (docs/internals/security.md).
+    /// (SECURITY-ANALYSIS.md).
     #[arg(long, value_name = "PAGE")]
     write: Option<PathBuf>,
     /// Replay datagrams to real nodes on loopback instead, for `--minutes`.

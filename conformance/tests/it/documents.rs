@@ -31,6 +31,21 @@ fn pages(directory: &Path) -> Vec<PathBuf> {
     files(directory, "md")
 }
 
+/// The book, the specification and the pages at the root of the repository.
+pub(super) fn manuals() -> Vec<PathBuf> {
+    let mut found = pages(&book());
+    found.extend(pages(&root().join("gossip-core/docs/protocol")));
+    for entry in fs::read_dir(root()).unwrap() {
+        let path = entry.unwrap().path();
+        let is_page = path.extension().is_some_and(|extension| extension == "md");
+        // The changelog may show code for another release.
+        if is_page && !path.ends_with("CHANGELOG.md") {
+            found.push(path);
+        }
+    }
+    found
+}
+
 fn read(file: &Path) -> String {
     fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
 }
@@ -170,7 +185,7 @@ fn every_chapter_is_listed_in_the_summary() {
 fn every_rust_block_is_an_excerpt_of_compiled_code() {
     let (sources, mut seen) = (sources(), 0);
     let readme = root().join("README.md");
-    for page in pages(&book()).into_iter().chain([readme.clone()]) {
+    for page in manuals() {
         for block in read(&page).split("```rust\n").skip(1) {
             let (code, _) = block.split_once("```").unwrap();
             // The test of the manual compiles and runs the README's whole programs.
@@ -188,7 +203,7 @@ fn every_rust_block_is_an_excerpt_of_compiled_code() {
 /// An error that `main` returns is printed in its `Debug` form, which lacks the remedy.
 #[test]
 fn no_program_in_the_manual_returns_its_error_from_main() {
-    for page in pages(&book()).into_iter().chain([root().join("README.md")]) {
+    for page in manuals() {
         let returns_error = read(&page).contains("fn main() -> Result");
         assert!(!returns_error, "{}", page.display());
     }
@@ -264,14 +279,14 @@ fn every_shell_block_can_be_pasted_into_bash_and_zsh() {
 
 #[test]
 fn every_file_in_the_architecture_page_exists() {
-    let page = read(&book().join("internals/architecture.md"));
+    let page = read(&root().join("ARCHITECTURE.md"));
     let directories = [root(), root().join("gossip-core/src")];
     let spans = prose(&page).flat_map(code_spans);
     let names: Vec<&str> = spans.filter(|span| span.ends_with(".rs")).collect();
     assert!(names.len() > 20, "only {names:?} were found");
     for name in names {
         let exists = directories.iter().any(|base| base.join(name).exists());
-        assert!(exists, "architecture.md names {name}, which does not exist");
+        assert!(exists, "ARCHITECTURE.md names {name}, which does not exist");
     }
 }
 

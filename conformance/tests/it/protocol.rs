@@ -1,12 +1,12 @@
-//! Checks the rules in `docs/protocol/` against `conformance/tests/traceability.md`, and that page
-//! against the source tree.
+//! Checks the rules in `gossip-core/docs/protocol/` against `conformance/tests/traceability.md`,
+//! and that page against the source tree.
 
 use std::collections::BTreeSet;
 use std::collections::HashSet;
 use std::fs;
 use std::path::Path;
 
-use super::documents::{code_spans, root};
+use super::documents::{code_spans, manuals, root};
 
 const TRACEABILITY: &str = "conformance/tests/traceability.md";
 
@@ -31,7 +31,7 @@ fn read_all(folder: &Path, extension: &str) -> String {
 }
 
 fn protocol() -> String {
-    read_all(&root().join("docs/protocol"), "md")
+    read_all(&root().join("gossip-core/docs/protocol"), "md")
 }
 
 /// Whether a word has the form of a rule number, such as `E3` or `M14a`.
@@ -84,13 +84,13 @@ fn every_rule_has_a_class() {
 fn rules_and_traceability_rows_match() {
     let (protocol, traceability) = (protocol(), page(TRACEABILITY));
     let defined = rules(&protocol).into_iter().map(|(number, _)| number);
-    let defined = unique(defined, "docs/protocol");
+    let defined = unique(defined, "gossip-core/docs/protocol");
     let traced = rows(&traceability).map(|cells| cells[0]);
     let traced = unique(traced.filter(|cell| is_rule(cell)), TRACEABILITY);
     let unmatched: Vec<_> = defined.symmetric_difference(&traced).collect();
     assert!(
         unmatched.is_empty(),
-        "{unmatched:?} must be both in docs/protocol and in {TRACEABILITY}"
+        "{unmatched:?} must be both in gossip-core/docs/protocol and in {TRACEABILITY}"
     );
 }
 
@@ -104,7 +104,7 @@ fn every_rule_that_the_protocol_cites_exists() {
     for number in words.filter(|word| is_rule(word)) {
         assert!(
             pages.contains(&format!("**{number}**")),
-            "docs/protocol cites {number}, which does not exist"
+            "gossip-core/docs/protocol cites {number}, which does not exist"
         );
     }
 }
@@ -131,7 +131,10 @@ fn every_cited_test_exists() {
     let traceability = page(TRACEABILITY);
     let traced = rows(&traceability).filter_map(|mut cells| cells.pop());
     // Other pages cite tests in lines that begin with an arrow.
-    let others = page("SECURITY.md") + &read_all(&root().join("docs"), "md");
+    let others: String = manuals()
+        .iter()
+        .map(|path| fs::read_to_string(path).unwrap())
+        .collect();
     let cited = others.lines().filter(|line| line.starts_with('→'));
     let tests: Vec<&str> = traced
         .chain(cited)

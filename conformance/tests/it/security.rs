@@ -9,7 +9,7 @@ use conformance::attack::figures::{self, ROWS, Row};
 use conformance::sim::with_seed_offset;
 
 fn page() -> String {
-    let page = root().join("docs/internals/security.md");
+    let page = root().join("SECURITY-ANALYSIS.md");
     fs::read_to_string(page).unwrap()
 }
 
@@ -18,7 +18,7 @@ fn assert_documented(row: &Row) {
     let (page, measured) = (page(), with_seed_offset(0, || row.to_string()));
     assert!(
         page.lines().any(|line| line == measured),
-        "missing row {measured}: run `attack --write docs/internals/security.md`"
+        "missing row {measured}: run `attack --write SECURITY-ANALYSIS.md`"
     );
 }
 

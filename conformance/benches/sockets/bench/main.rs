@@ -1,5 +1,5 @@
 //! Measures nodes and agents over real sockets, beside Redis, Serf and the last release, and prints
-//! a Markdown table per peer. Needs Linux. `docs/internals/benchmarking.md` describes the method.
+//! a Markdown table per peer. Needs Linux. `BENCHMARKING.md` describes the method.
 //!
 //! ```sh
 //! cargo run -p gossip-bench --bin bench -- --help
