@@ -1,4 +1,4 @@
-//! Percentiles, and the search for the highest rate.
+//! Percentiles, the format of numbers, and the search for the highest rate.
 
 use std::ops::RangeInclusive;
 
@@ -14,6 +14,22 @@ pub(crate) fn percentile(samples: &[f64], percent: usize) -> Option<f64> {
     sorted.sort_by(f64::total_cmp);
     let rank = (sorted.len() * percent).div_ceil(100);
     sorted.get(rank.saturating_sub(1)).copied()
+}
+
+/// Three significant digits, or a whole number with thousands separators.
+pub(crate) fn number(value: f64) -> String {
+    if value.is_infinite() {
+        return String::from("∞");
+    }
+    if value < 100.0 {
+        let decimals = if value < 10.0 { 2 } else { 1 };
+        return format!("{value:.decimals$}");
+    }
+    let mut digits = format!("{value:.0}");
+    for at in (1..digits.len()).rev().skip(2).step_by(3) {
+        digits.insert(at, ',');
+    }
+    digits
 }
 
 /// The latency of each write to its slowest replica, in milliseconds.

@@ -1,7 +1,7 @@
 //! Formats the results as one Markdown table per peer.
 
 use crate::rows::{Line, Series};
-use crate::stats::percentile;
+use crate::stats::{number, percentile};
 use crate::trial::Side;
 
 const MISSING: &str = "–";
@@ -63,22 +63,6 @@ fn ratio(subject: &[f64], reference: &[f64]) -> String {
         }
         _ => MISSING.to_owned(),
     }
-}
-
-/// Three significant digits, or a whole number with thousands separators.
-fn number(value: f64) -> String {
-    if value.is_infinite() {
-        return String::from("∞");
-    }
-    if value < 100.0 {
-        let decimals = if value < 10.0 { 2 } else { 1 };
-        return format!("{value:.decimals$}");
-    }
-    let mut digits = format!("{value:.0}");
-    for at in (1..digits.len()).rev().skip(2).step_by(3) {
-        digits.insert(at, ',');
-    }
-    digits
 }
 
 #[cfg(test)]
