@@ -22,6 +22,9 @@ use crate::output::report::print_diagnostic;
 /// The delay before a connection or a write is tried again.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
+/// The pause after a write, per byte of the file. It limits a mirror to 10 MB a second.
+const PAUSE_PER_BYTE: Duration = Duration::from_nanos(100);
+
 /// A stream that is silent for this long has no backlog.
 const DRAINED_AFTER: Duration = Duration::from_millis(1);
 
@@ -88,9 +91,9 @@ impl Replica {
         self.is_unpublished = true;
     }
 
-    /// Waits briefly for a line, and applies all that have arrived. Fails at the stream's end.
-    fn drain(&mut self, stream: &mut Stream) -> io::Result<()> {
-        let mut has_line = has_input(stream, RETRY_DELAY)?;
+    /// Waits for a line, and applies all that have arrived. Fails at the stream's end.
+    fn drain(&mut self, stream: &mut Stream, timeout: Duration) -> io::Result<()> {
+        let mut has_line = has_input(stream, timeout)?;
         let deadline = Instant::now() + MAX_DRAIN_TIME;
         while has_line {
             self.apply(next_as(stream)?.ok_or(ErrorKind::UnexpectedEof)?.value);
@@ -134,9 +137,21 @@ struct Progress {
     /// A hash of the last state that was published.
     published: Option<u64>,
     hasher: RandomState,
-    /// When the last write failed, unless one has succeeded since.
-    failed_at: Option<Instant>,
+    /// The earliest time of the next write.
+    next_write: Option<Instant>,
+    has_write_failed: bool,
     write_warning: Warning,
+}
+
+impl Progress {
+    /// How long the mirror may wait for a line without delaying a write.
+    fn read_timeout(&self, now: Instant) -> Duration {
+        match self.next_write {
+            // A socket refuses a timeout of zero.
+            Some(at) if self.replica.is_unpublished => at.duration_since(now).max(DRAINED_AFTER),
+            _ => RETRY_DELAY,
+        }
+    }
 }
 
 impl Mirror {
@@ -165,7 +180,7 @@ impl Mirror {
                 }
                 Err(failure) => return Err(failure),
             }
-            self.publish(&mut progress)?;
+            self.publish(Instant::now(), &mut progress)?;
             thread::sleep(RETRY_DELAY);
         }
     }
@@ -194,27 +209,32 @@ impl Mirror {
             if let Ok(Some(reason)) = watch_delay(link) {
                 warning.raise(reason);
             }
-            self.publish(progress)?;
+            self.publish(Instant::now(), progress)?;
         }
-        while progress.replica.drain(&mut stream).is_ok() {
-            self.publish(progress)?;
+        loop {
+            let timeout = progress.read_timeout(Instant::now());
+            if progress.replica.drain(&mut stream, timeout).is_err() {
+                return Ok(());
+            }
+            self.publish(Instant::now(), progress)?;
         }
-        Ok(())
     }
 
-    fn publish(&self, progress: &mut Progress) -> Result<(), Failure> {
-        let has_just_failed = progress
-            .failed_at
-            .is_some_and(|at| at.elapsed() < RETRY_DELAY);
-        if !progress.replica.is_unpublished || has_just_failed {
+    /// Writes the newest complete state, unless the pause after the last write is still running.
+    fn publish(&self, now: Instant, progress: &mut Progress) -> Result<(), Failure> {
+        let is_paused = progress.next_write.is_some_and(|at| now < at);
+        if !progress.replica.is_unpublished || is_paused {
             return Ok(());
         }
         let json =
             serde_json::to_string(&progress.replica.entries).map_err(io::Error::from)? + "\n";
         let hash = progress.hasher.hash_one(&json);
+        // An unchanged state pauses too, because serialising it costs as much CPU time.
+        let pause = PAUSE_PER_BYTE.saturating_mul(json.len().try_into().unwrap_or(u32::MAX));
+        progress.next_write = Some(now + pause);
         match &self.file {
             // A write can fail after it has replaced the file.
-            _ if progress.published == Some(hash) && progress.failed_at.is_none() => {}
+            _ if progress.published == Some(hash) && !progress.has_write_failed => {}
             None => self.client.report().text(json.trim_end())?,
             Some(path) => {
                 if let Err(error) = write(path, &json) {
@@ -226,13 +246,16 @@ impl Mirror {
                     progress
                         .write_warning
                         .raise(&format!("{sentence}; retrying"));
-                    progress.failed_at = Some(Instant::now());
+                    progress.has_write_failed = true;
+                    progress.next_write = Some(now + pause.max(RETRY_DELAY));
                     return Ok(());
                 }
             }
         }
-        (progress.published, progress.replica.is_unpublished) = (Some(hash), false);
-        (progress.failed_at, progress.write_warning) = (None, Warning::default());
+        progress.published = Some(hash);
+        progress.replica.is_unpublished = false;
+        progress.has_write_failed = false;
+        progress.write_warning = Warning::default();
         Ok(())
     }
 }
@@ -268,9 +291,54 @@ fn explain(path: &Path, error: &io::Error) -> String {
 
 #[cfg(test)]
 mod tests {
+    use clap::Parser;
     use serde_json::json;
 
     use super::*;
+
+    #[derive(Parser)]
+    struct CommandLine {
+        #[command(flatten)]
+        mirror: Mirror,
+    }
+
+    /// Changes a key every 50 ms of virtual time, 20 times. Returns the number of writes meanwhile.
+    fn count_writes(padding_bytes: usize) -> usize {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("file");
+        let mirror = CommandLine::parse_from(["mirror", "", file.to_str().unwrap()]).mirror;
+        let mut progress = Progress::default();
+        let padding = Value::new("x".repeat(padding_bytes)).unwrap();
+        progress.replica.entries.insert("padding".into(), padding);
+        let (mut now, mut writes) = (Instant::now(), 0);
+        for change in 1..=20 {
+            now += Duration::from_millis(50);
+            let entries = json!([{ "key": "n", "value": change.to_string() }]);
+            let line = json!({ "change": "changes", "entries": entries, "complete": true });
+            progress
+                .replica
+                .apply(serde_json::from_str(&line.to_string()).unwrap());
+            mirror.publish(now, &mut progress).unwrap();
+            let text = fs::read_to_string(&file).unwrap();
+            writes += usize::from(text.starts_with(&format!(r#"{{"n":"{change}""#)));
+        }
+        // No further line arrives.
+        let timeout = progress.read_timeout(now);
+        assert!(!progress.replica.is_unpublished || timeout < Duration::from_millis(100));
+        mirror.publish(now + timeout, &mut progress).unwrap();
+        assert!(
+            fs::read_to_string(&file)
+                .unwrap()
+                .starts_with(r#"{"n":"20""#)
+        );
+        writes
+    }
+
+    #[test]
+    fn writes_are_paced_by_the_size_of_the_file_and_end_with_the_last_change() {
+        assert_eq!(count_writes(10_000), 20);
+        assert_eq!(count_writes(900_000), 10);
+    }
 
     #[test]
     fn incomplete_lines_leave_the_last_complete_state() {
