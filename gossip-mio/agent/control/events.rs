@@ -9,7 +9,7 @@ use crate::base::parse;
 use crate::http::message::Request;
 use crate::http::refusal::{Refusal, wrong};
 use crate::output::report::wall;
-use crate::services::journal::EventFilter;
+use crate::services::journal::{EventFilter, Selection};
 
 /// The maximum number of unknown kinds that get a warning.
 const MAX_WARNINGS: usize = 8;
@@ -33,10 +33,7 @@ impl Control {
         let after = request.parameter("after").map(str::parse).transpose();
         let after = after.map_err(|_| wrong("after is not a number: use the seq of an event"))?;
         let kinds = request.parameter("kind").unwrap_or_default().split(',');
-        let kinds: Vec<_> = kinds
-            .filter(|kind| !kind.is_empty())
-            .map(str::to_owned)
-            .collect();
+        let kinds = kinds.filter(|kind| !kind.is_empty());
         let (evicted, evicted_at) = self.journal.last_evicted();
         let (after, gap) = match (after, since) {
             // Zero requests all events that are still available.
@@ -56,7 +53,7 @@ impl Control {
             (None, None) => (self.journal.latest(), None),
         };
         // Clients may read `seq` from every line, and resume from it.
-        let unknown = kinds.iter().filter_map(|kind| parse::event(kind).err());
+        let unknown = kinds.clone().filter_map(|kind| parse::event(kind).err());
         let warnings = unknown
             .take(MAX_WARNINGS)
             .map(|text| notice(after, "warning", &text));
@@ -65,7 +62,10 @@ impl Control {
             notices: gap.into_iter().chain(warnings).collect(),
             after,
             since,
-            kinds,
+            selection: Selection {
+                kinds: kinds.map(str::to_owned).collect(),
+                query: None,
+            },
             ..EventFilter::default()
         })
     }

@@ -29,7 +29,7 @@ use crate::http::routes::{self, Body};
 use crate::output::json::json_line;
 use crate::output::map;
 use crate::output::report::print_diagnostic;
-use crate::services::journal::EventFilter;
+use crate::services::journal::{EventFilter, Selection};
 
 const DEFAULT_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -413,7 +413,10 @@ impl Control {
         })?;
         Ok(EventFilter {
             after,
-            query: Some(number),
+            selection: Selection {
+                query: Some(number),
+                ..Selection::default()
+            },
             notices: Vec::from_iter(warning.map(|text| notice(after, "warning", text))),
             deadline: Instant::now().checked_add(timeout.saturating_add(QUERY_GRACE)),
             ..EventFilter::default()
@@ -581,13 +584,13 @@ mod tests {
         let control = control();
         let request = fields::parse(br#"{"topic":"t"}"#).unwrap();
         let mut stream = control.query(request).unwrap();
-        let next = |stream: &_| control.journal.next_for(stream, Duration::ZERO);
-        assert!(matches!(next(&stream), Next::Nothing));
+        let next = |stream: &mut _| control.journal.next_for(stream, Duration::ZERO);
+        assert!(matches!(next(&mut stream), Next::Nothing));
         *stream.deadline.as_mut().unwrap() -= Duration::from_secs(2) + QUERY_GRACE;
-        assert!(matches!(next(&stream), Next::Over));
+        assert!(matches!(next(&mut stream), Next::Over));
         // A slow reader still gets the recorded events.
         (control.journal).note(Line::new("isolated", "isolated", Tone::Bad));
-        assert!(matches!(next(&stream), Next::Entry(_)));
+        assert!(matches!(next(&mut stream), Next::Entry(_)));
     }
 
     #[test]

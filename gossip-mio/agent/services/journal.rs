@@ -1,7 +1,7 @@
 //! A bounded log of recent events for the event streams. Slow readers never block the writer.
 
 use std::borrow::Cow;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -53,7 +53,6 @@ impl Entry {
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
     past: Mutex<JournalState>,
-    updated: Condvar,
     /// Ends the [pauses](Self::pause) of readers.
     crowded: Condvar,
     /// The source of the process id.
@@ -74,9 +73,58 @@ struct JournalState {
     propagation: Propagation,
     /// The latest event that has ended pauses.
     crowded_at: u64,
-    waiting_readers: usize,
+    waiting: Vec<Arc<Waiters>>,
     /// Whether the node has stopped, so that no more events will follow.
     is_over: bool,
+}
+
+impl JournalState {
+    /// The event after `seq`.
+    fn after(&self, seq: u64) -> Next {
+        let seq = seq.max(self.begin);
+        let nothing = match self.is_over {
+            true => Next::Over,
+            false => Next::Nothing,
+        };
+        let Some(first) = self.entries.front() else {
+            return nothing;
+        };
+        if first.seq > seq + 1 {
+            return Next::Lagged(first.seq);
+        }
+        let at = usize::try_from(seq + 1 - first.seq).unwrap_or(usize::MAX);
+        self.entries
+            .get(at)
+            .map_or(nothing, |entry| Next::Entry(Arc::clone(entry)))
+    }
+
+    fn join_waiters(&mut self, selection: &Selection) -> Arc<Waiters> {
+        if let Some(waiters) = self.waiting.iter().find(|it| it.selection == *selection) {
+            return Arc::clone(waiters);
+        }
+        let waiters = Arc::new(Waiters {
+            selection: selection.clone(),
+            woken: Condvar::new(),
+            woken_by: OnceLock::new(),
+        });
+        self.waiting.push(Arc::clone(&waiters));
+        waiters
+    }
+
+    fn leave_waiters(&mut self, waiters: Arc<Waiters>) {
+        drop(waiters);
+        self.waiting.retain(|it| Arc::strong_count(it) > 1);
+    }
+}
+
+/// The streams that have caught up, and wait for the same events. Other events do not wake them,
+/// and one system call wakes them all.
+#[derive(Debug)]
+struct Waiters {
+    selection: Selection,
+    woken: Condvar,
+    /// The sequence number of the first selected event. It is set under the journal's lock.
+    woken_by: OnceLock<u64>,
 }
 
 /// The result of waiting for the next event.
@@ -115,7 +163,7 @@ impl Journal {
         self.past.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Appends an event and wakes the readers.
+    /// Appends an event and wakes the readers that wait for it.
     pub(crate) fn note(&self, line: Line) -> Arc<Entry> {
         let (time, bytes) = (SystemTime::now(), line.bytes());
         let mut past = self.lock();
@@ -136,7 +184,13 @@ impl Journal {
             past.evicted_at = Some(oldest.time);
         }
         past.entries.push_back(Arc::clone(&entry));
-        let has_readers = past.waiting_readers > 0;
+        let due: Vec<_> = past
+            .waiting
+            .extract_if(.., |waiters| waiters.selection.has(&entry.line))
+            .collect();
+        for waiters in &due {
+            waiters.woken_by.get_or_init(|| entry.seq);
+        }
         let is_crowded = bytes > MAX_CACHED_BYTES || entry.seq.is_multiple_of(MAX_EVENTS_PER_PAUSE);
         if is_crowded {
             past.crowded_at = entry.seq;
@@ -145,9 +199,8 @@ impl Journal {
         if is_crowded {
             self.crowded.notify_all();
         }
-        // Notifying costs a system call even without a waiter.
-        if has_readers {
-            self.updated.notify_all();
+        for waiters in due {
+            waiters.woken.notify_all();
         }
         entry
     }
@@ -161,8 +214,11 @@ impl Journal {
 
     /// Marks the node as stopped and wakes all readers.
     pub(crate) fn end(&self) {
-        self.lock().is_over = true;
-        self.updated.notify_all();
+        let mut past = self.lock();
+        past.is_over = true;
+        for waiters in &past.waiting {
+            waiters.woken.notify_all();
+        }
     }
 
     /// The propagation latency of other nodes' map and attribute writes.
@@ -211,37 +267,48 @@ impl Journal {
     }
 
     /// Returns the next event of a stream. Past its deadline, a stream ends once it has caught up.
-    pub(crate) fn next_for(&self, stream: &EventFilter, timeout: Duration) -> Next {
+    ///
+    /// A stream that has caught up waits at most `timeout` for an event that it selects. Its position
+    /// moves past the others, so it does not lag when they are evicted.
+    pub(crate) fn next_for(&self, stream: &mut EventFilter, timeout: Duration) -> Next {
         let is_overdue = stream.deadline.is_some_and(|at| Instant::now() >= at);
-        match is_overdue && stream.after >= self.latest() {
-            true => Next::Over,
-            false => self.after(stream.after, timeout),
-        }
-    }
-
-    /// Returns the event after `seq`, and waits at most `timeout` for it.
-    pub(crate) fn after(&self, seq: u64, timeout: Duration) -> Next {
         let mut past = self.lock();
-        past.waiting_readers += 1;
-        let seq = seq.max(past.begin);
-        let nothing = |past: &mut JournalState| past.latest <= seq && !past.is_over;
-        let waited = self.updated.wait_timeout_while(past, timeout, nothing);
-        let mut past = waited.unwrap_or_else(PoisonError::into_inner).0;
-        past.waiting_readers -= 1;
-        let nothing = match past.is_over {
-            true => Next::Over,
-            false => Next::Nothing,
-        };
-        let Some(first) = past.entries.front() else {
-            return nothing;
-        };
-        if first.seq > seq + 1 {
-            return Next::Lagged(first.seq);
+        if is_overdue && stream.after >= past.latest {
+            return Next::Over;
         }
-        let at = usize::try_from(seq + 1 - first.seq).unwrap_or(usize::MAX);
-        past.entries
-            .get(at)
-            .map_or(nothing, |entry| Next::Entry(Arc::clone(entry)))
+        let next = past.after(stream.after);
+        if timeout.is_zero() || !matches!(next, Next::Nothing) {
+            return next;
+        }
+        let waiters = past.join_waiters(&stream.selection);
+        let waited = waiters.woken.wait_timeout_while(past, timeout, |past| {
+            waiters.woken_by.get().is_none() && !past.is_over
+        });
+        let mut past = waited.unwrap_or_else(PoisonError::into_inner).0;
+        stream.after = waiters.woken_by.get().map_or(past.latest, |seq| seq - 1);
+        past.leave_waiters(waiters);
+        past.after(stream.after)
+    }
+}
+
+/// The events that a stream wants, whatever their time.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Selection {
+    /// Only events of these kinds and the markers of their gaps, unless the set is empty.
+    pub(crate) kinds: BTreeSet<String>,
+    /// Only events of this query. The stream ends with the query.
+    pub(crate) query: Option<u64>,
+}
+
+impl Selection {
+    fn has(&self, line: &Line) -> bool {
+        let is_kind = self.kinds.is_empty() || self.kinds.contains(line.event);
+        let is_marker = gaps::is_marker(line.event)
+            && self
+                .kinds
+                .iter()
+                .any(|kind| gaps::replaces(line.event, kind));
+        (is_kind || is_marker) && (self.query.is_none() || self.query == line.query())
     }
 }
 
@@ -254,32 +321,27 @@ pub(crate) struct EventFilter {
     pub(crate) after: u64,
     /// Only events at or after this time.
     pub(crate) since: Option<SystemTime>,
-    /// Only events of these kinds and the markers of their gaps, unless the list is empty.
-    pub(crate) kinds: Vec<String>,
-    /// Only events of this query. The stream ends with the query.
-    pub(crate) query: Option<u64>,
+    pub(crate) selection: Selection,
     /// When to stop waiting for the query's final event, which a full event queue drops.
     pub(crate) deadline: Option<Instant>,
 }
 
 impl EventFilter {
     pub(crate) fn has(&self, entry: &Entry) -> bool {
-        let is_late = self.since.is_none_or(|since| entry.time >= since);
-        let is_kind =
-            |one: &String| entry.line.event == one || gaps::replaces(entry.line.event, one);
-        is_late
-            && (self.kinds.is_empty() || self.kinds.iter().any(is_kind))
-            && (self.query.is_none() || self.query == entry.line.query())
+        self.since.is_none_or(|since| entry.time >= since) && self.selection.has(&entry.line)
     }
 
     /// Whether this entry ends the stream.
     pub(crate) fn ends_with(&self, entry: &Entry) -> bool {
-        self.query.is_some() && entry.line.event == "query_done" && self.has(entry)
+        self.selection.query.is_some() && entry.line.event == "query_done" && self.has(entry)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc;
+    use std::thread;
+
     use super::*;
     use crate::output::report::Tone;
 
@@ -332,40 +394,87 @@ mod tests {
     #[test]
     fn events_are_ordered_and_slow_readers_lag() {
         let journal = journal(MAX_JOURNAL_EVENTS + 3);
-        let Next::Lagged(first) = journal.after(0, Duration::ZERO) else {
+        let Next::Lagged(first) = journal.lock().after(0) else {
             panic!("the first three are gone");
         };
         assert_eq!(first, 4);
         let last = u64::try_from(MAX_JOURNAL_EVENTS + 3).unwrap();
         for seq in first..=last {
-            let Next::Entry(entry) = journal.after(seq - 1, Duration::ZERO) else {
+            let Next::Entry(entry) = journal.lock().after(seq - 1) else {
                 panic!("no event {seq}");
             };
             assert_eq!(object(&entry)["seq"], seq);
         }
-        assert!(matches!(journal.after(last, Duration::ZERO), Next::Nothing));
+        assert!(matches!(journal.lock().after(last), Next::Nothing));
         assert_eq!(journal.latest(), last);
+    }
+
+    fn stream_of(kinds: &[&str]) -> EventFilter {
+        let mut stream = EventFilter::default();
+        stream.selection.kinds = kinds.iter().map(|kind| (*kind).to_owned()).collect();
+        stream
+    }
+
+    fn waiting_readers(journal: &Journal) -> usize {
+        let past = journal.lock();
+        past.waiting
+            .iter()
+            .map(|it| Arc::strong_count(it) - 1)
+            .sum()
+    }
+
+    /// Starts a reader, and returns once it waits. It sends the result of its only wake-up.
+    fn reader(journal: &Arc<Journal>, kinds: &[&str]) -> mpsc::Receiver<Next> {
+        let (copy, (sender, receiver)) = (Arc::clone(journal), mpsc::channel());
+        let (others, mut stream) = (waiting_readers(journal), stream_of(kinds));
+        thread::spawn(move || sender.send(copy.next_for(&mut stream, Duration::from_secs(3600))));
+        while waiting_readers(journal) == others {
+            thread::yield_now();
+        }
+        receiver
+    }
+
+    fn wake_up(reader: &mpsc::Receiver<Next>) -> Next {
+        reader.recv_timeout(Duration::from_secs(40)).unwrap()
     }
 
     #[test]
     fn an_event_wakes_a_waiting_reader() {
         let journal = Arc::new(journal(0));
-        let (copy, (sender, receiver)) = (Arc::clone(&journal), std::sync::mpsc::channel());
-        std::thread::spawn(move || sender.send(copy.after(0, Duration::from_secs(3600))));
-        while journal.lock().waiting_readers == 0 {
-            std::thread::yield_now();
-        }
+        let reader = reader(&journal, &[]);
         journal.note(Line::new("isolated", "isolated", Tone::Bad));
-        let next = receiver.recv_timeout(Duration::from_secs(40));
-        assert!(matches!(next, Ok(Next::Entry(_))), "{next:?}");
+        assert!(matches!(wake_up(&reader), Next::Entry(_)));
+    }
+
+    #[test]
+    fn events_that_a_reader_filters_out_neither_wake_it_nor_make_it_lag() {
+        let journal = Arc::new(journal(0));
+        let kinds = ["rejoined", "rejoined", "broadcast", "ready"];
+        let [first, second, of_marker, idle] = kinds.map(|kind| reader(&journal, &[kind]));
+        for _ in 0..2 * MAX_JOURNAL_EVENTS {
+            journal.note(Line::new("map_changed", "", Tone::Plain));
+        }
+        assert_eq!(waiting_readers(&journal), kinds.len());
+        let [rejoined, marker] = ["rejoined", "broadcasts_missed"]
+            .map(|kind| journal.note(Line::new(kind, "", Tone::Plain)).seq);
+        for (reader, seq) in [(first, rejoined), (second, rejoined), (of_marker, marker)] {
+            let next = wake_up(&reader);
+            assert!(
+                matches!(&next, Next::Entry(it) if it.seq == seq),
+                "{next:?}"
+            );
+        }
+        journal.end();
+        assert!(matches!(wake_up(&idle), Next::Over));
+        assert!(journal.lock().waiting.is_empty());
     }
 
     #[test]
     fn a_pause_ends_before_the_reader_lags() {
         for (events, bytes) in [(MAX_EVENTS_PER_PAUSE, 1), (1, MAX_CACHED_BYTES + 1)] {
             let journal = Arc::new(journal(0));
-            let (copy, (sender, receiver)) = (Arc::clone(&journal), std::sync::mpsc::channel());
-            std::thread::spawn(move || {
+            let (copy, (sender, receiver)) = (Arc::clone(&journal), mpsc::channel());
+            thread::spawn(move || {
                 copy.pause(0, Duration::from_secs(3600));
                 sender.send(copy.latest())
             });
@@ -379,12 +488,12 @@ mod tests {
     #[test]
     fn only_positions_of_this_process_are_resumed() {
         let journal = Journal::from(1000);
-        assert!(matches!(journal.after(0, Duration::ZERO), Next::Nothing));
+        assert!(matches!(journal.lock().after(0), Next::Nothing));
         journal.note(Line::new("isolated", "isolated", Tone::Bad));
         for (heard, expected) in [(7, false), (1000, true), (1001, true), (2000, false)] {
             assert_eq!(journal.has_issued(heard, None), expected, "{heard}");
         }
-        let Next::Entry(entry) = journal.after(0, Duration::ZERO) else {
+        let Next::Entry(entry) = journal.lock().after(0) else {
             panic!("the journal has no entry");
         };
         assert_eq!(entry.seq, 1001);
@@ -442,10 +551,7 @@ mod tests {
             ("broadcasts_missed", "broadcast", true),
         ] {
             let entry = journal(0).note(Line::new(marker, "", Tone::Doubt));
-            let wanted = EventFilter {
-                kinds: vec![kind.to_owned()],
-                ..EventFilter::default()
-            };
+            let wanted = stream_of(&[kind]);
             assert_eq!(wanted.has(&entry), passes, "{marker} for {kind}");
         }
     }
@@ -453,14 +559,14 @@ mod tests {
     #[test]
     fn filter_selects_matching_events() {
         let journal = journal(1);
-        let Next::Entry(entry) = journal.after(0, Duration::ZERO) else {
+        let Next::Entry(entry) = journal.lock().after(0) else {
             panic!("the journal has no entry");
         };
         let mut wanted = EventFilter::default();
         assert!(wanted.has(&entry));
-        wanted.kinds = vec!["rejoined".to_owned()];
+        wanted.selection.kinds.insert("rejoined".to_owned());
         assert!(!wanted.has(&entry));
-        wanted.kinds.push("isolated".to_owned());
+        wanted.selection.kinds.insert("isolated".to_owned());
         assert!(wanted.has(&entry));
         wanted.since = Some(entry.time + Duration::from_secs(1));
         assert!(!wanted.has(&entry));

@@ -61,7 +61,7 @@ impl Service {
         mut wanted: EventFilter,
     ) -> io::Result<Reply> {
         // A query's stream is finite, so it needs no slot. It can be evicted if it is not read.
-        let (_slot, writing) = match wanted.query.is_none().then(|| self.stream_slot()) {
+        let (_slot, writing) = match wanted.selection.query.is_none().then(|| self.stream_slot()) {
             Some(Ok(slot)) => (Some(slot), Phase::Working),
             Some(Err(refusal)) => return Ok(Reply::Whole(refusal.into())),
             None => (None, Phase::Transferring),
@@ -98,7 +98,7 @@ impl Service {
                 true => DISCONNECT_POLL_INTERVAL,
                 false => Duration::ZERO,
             };
-            let next = self.control.journal.next_for(&wanted, timeout);
+            let next = self.control.journal.next_for(&mut wanted, timeout);
             let has_caught_up = matches!(next, Next::Nothing);
             match next {
                 // A long line may wait for the backlog, so the earlier ones go first.
@@ -129,7 +129,7 @@ impl Service {
                     }
                     wanted.after = first - 1;
                     // The query's final event may have been dropped.
-                    if wanted.query.is_some() {
+                    if wanted.selection.query.is_some() {
                         break;
                     }
                 }
@@ -143,7 +143,10 @@ impl Service {
                 let previous = mem::replace(&mut written_at, Instant::now());
                 let pause = self.coalescing_pause();
                 // A stream whose writes follow closely on one another lets its next lines gather.
-                if has_caught_up && wanted.query.is_none() && written_at - previous < 2 * pause {
+                if has_caught_up
+                    && wanted.selection.query.is_none()
+                    && written_at - previous < 2 * pause
+                {
                     self.control.journal.pause(wanted.after, pause);
                 }
             } else if is_silent {
