@@ -10,6 +10,7 @@ use redb::backends::FileBackend;
 
 use crate::backend::Shared;
 use crate::commit_log::CommitLog;
+use crate::database::Record;
 use crate::error::OpenError;
 use crate::journal::{self, Journaled};
 use crate::loaded::{Inspection, Loaded};
@@ -131,7 +132,9 @@ impl File {
 }
 
 /// Verifies a store and returns its contents, without writing to it.
-pub(crate) fn inspect(path: &Path) -> Result<Inspection, OpenError> {
+pub(crate) fn inspect(
+    path: &Path,
+) -> Result<Inspection<impl Iterator<Item = Record> + use<>>, OpenError> {
     with_path(path, || {
         let lock = Lock::acquire(path, Access::Read)?;
         journal::inspect(lock.backend()?)

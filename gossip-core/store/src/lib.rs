@@ -159,6 +159,21 @@ impl Store {
     /// # Errors
     /// Fails if the file is missing, open for writing, damaged or inaccessible.
     pub fn inspect(path: impl AsRef<Path>) -> Result<Inspection, OpenError> {
+        let scanned = Self::scan(path)?;
+        Ok(Inspection {
+            records: scanned.records.collect(),
+            has_open_journal: scanned.has_open_journal,
+        })
+    }
+
+    /// As [`inspect`](Self::inspect), but frees the records as they are read, like
+    /// [`drain_records`](Self::drain_records). They are sorted by key.
+    ///
+    /// # Errors
+    /// Fails if the file is missing, open for writing, damaged or inaccessible.
+    pub fn scan<P: AsRef<Path>>(
+        path: P,
+    ) -> Result<Inspection<impl Iterator<Item = (Vec<u8>, Vec<u8>)> + use<P>>, OpenError> {
         file::inspect(path.as_ref())
     }
 

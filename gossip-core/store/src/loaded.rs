@@ -6,12 +6,13 @@ use crate::database::{Change, Record};
 
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// What [`Store::inspect`](crate::Store::inspect) finds in a file.
+/// What [`Store::inspect`](crate::Store::inspect) or [`Store::scan`](crate::Store::scan) finds in a
+/// file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Inspection {
+pub struct Inspection<R = Vec<(Vec<u8>, Vec<u8>)>> {
     /// The keys and values, as [`Store::read`](crate::Store::read) returns them.
-    pub records: Vec<(Vec<u8>, Vec<u8>)>,
+    pub records: R,
     /// Whether the store was left without being closed, as after a crash. The records include
     /// those of the journal, so nothing is lost.
     pub has_open_journal: bool,

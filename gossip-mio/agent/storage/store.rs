@@ -10,6 +10,7 @@ use clap::{Args, Subcommand};
 use gossip_mio::gossip_core::{self, Identity, Instant, Name, Node, NodeId, RestoreError};
 use gossip_mio::{CloseError, OpenError, SpawnError, Store};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+use serde::{Serialize, Serializer};
 use serde_json::{Map, json};
 
 use crate::base::access::{self, Others};
@@ -17,6 +18,7 @@ use crate::base::durable;
 use crate::base::durable::MAX_FILE_NAME_BYTES;
 use crate::base::export_marks::ExportWriter;
 use crate::base::failure::Failure;
+use crate::base::invisible::EscapingWriter;
 use crate::base::records::{INCOMPLETE_MARKER, export_lines};
 use crate::output::report::{Format, Output, Report, print_diagnostic};
 use crate::platform::system;
@@ -40,6 +42,9 @@ const LOCK_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// The time between commits while no flush is pending. Even the smallest costs a page and a sync.
 const COMMIT_PACE: Duration = Duration::from_secs(1);
+
+/// The name of a store's node and cluster until they have been read.
+const UNKNOWN_OWNER: &str = "?";
 
 /// The warning after a leave that was asked to remove the store, and did not.
 pub(crate) const KEPT_WARNING: &str = "the store was kept, because no member has confirmed its \
@@ -264,22 +269,7 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
     let mut report = Report::new(Format::Text);
     match &options.what {
         What::Check { file, output } => report.text(&check(file, output.format())?)?,
-        What::Dump { file } => {
-            let Contents { node, cluster, .. } = read(file)?;
-            let own = node.member(node.id());
-            let value = |bytes: &[u8]| gossip_core::Value::new(bytes).ok();
-            let attributes = own.into_iter().flat_map(|own| own.attributes());
-            let attributes = attributes.map(|(key, bytes)| (key.to_owned(), json!(value(bytes))));
-            let map = node.entries("");
-            let map = map.map(|(key, read)| (key.to_owned(), json!(read.to_value())));
-            let all = json!({
-                "name": own.map(|own| own.name()),
-                "cluster": cluster,
-                "attributes": attributes.collect::<Map<_, _>>(),
-                "map": map.collect::<Map<_, _>>(),
-            });
-            report.text(&format!("{all:#}"))?;
-        }
+        What::Dump { file } => dump(file)?,
         What::Export { file, prefix } => export(file, prefix).inspect_err(|_| {
             if !io::stdout().is_terminal() {
                 // The next command of a pipeline does not see the exit code.
@@ -326,6 +316,40 @@ fn check(file: &Path, format: Format) -> Result<String, Failure> {
         "sound: node {name} of cluster {cluster:?}, {attributes} attributes, {keys} keys of the \
          shared map\njournal: {journal}"
     ))
+}
+
+/// The output of `gossip store dump`.
+#[derive(Serialize)]
+struct Dump<'a> {
+    name: Option<Name>,
+    cluster: &'a str,
+    attributes: Map<String, serde_json::Value>,
+    #[serde(serialize_with = "serialize_map")]
+    map: &'a Node,
+}
+
+/// Copies one value at a time, because a copy of the map takes several times the node's memory.
+fn serialize_map<S: Serializer>(node: &Node, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(node.entries("").map(|(key, read)| (key, read.to_value())))
+}
+
+fn dump(file: &Path) -> Result<(), Failure> {
+    let Contents { node, cluster, .. } = read(file)?;
+    let own = node.member(node.id());
+    let attributes = own
+        .into_iter()
+        .flat_map(|own| own.attributes())
+        .map(|(key, bytes)| (key.to_owned(), json!(gossip_core::Value::new(bytes).ok())));
+    let dump = Dump {
+        name: own.map(|own| own.name()),
+        cluster: &cluster,
+        attributes: attributes.collect(),
+        map: &node,
+    };
+    let mut out = EscapingWriter(io::BufWriter::new(io::stdout().lock()));
+    serde_json::to_writer_pretty(&mut out, &dump).map_err(io::Error::from)?;
+    writeln!(out)?;
+    Ok(out.flush()?)
 }
 
 fn export(file: &Path, prefix: &str) -> Result<(), Failure> {
@@ -383,51 +407,47 @@ struct Contents {
 
 fn read(file: &Path) -> Result<Contents, Failure> {
     require_file(file)?;
-    let inspection = quietly(|| Store::inspect(file)).map_err(open_failure)?;
-    let records = inspection.records;
-    if records.is_empty() {
+    let inspection = quietly(|| Store::scan(file)).map_err(open_failure)?;
+    let mut records = inspection.records.peekable();
+    let Some(first) = records.peek().cloned() else {
         return Err(Failure::Runtime(format!(
             "{} is empty: no node has written to it yet",
             file.display()
         )));
-    }
+    };
+    // The first record names the owner, which a restore under another name reveals.
+    let (name, cluster) = match restore(identity(UNKNOWN_OWNER)?, UNKNOWN_OWNER, [first]) {
+        Err(RestoreError::Foreign { name, cluster }) => (name, cluster),
+        // The next restore meets any other error again.
+        _ => (UNKNOWN_OWNER.to_owned(), UNKNOWN_OWNER.to_owned()),
+    };
+    let node = restore(identity(&name)?, &cluster, records)
+        .map_err(|error| restore_failure(&error, file))?;
+    Ok(Contents {
+        node,
+        cluster,
+        has_open_journal: inspection.has_open_journal,
+    })
+}
+
+fn identity(name: &str) -> Result<Identity, Failure> {
+    Identity::new(name, ([127, 0, 0, 1], 1).into()).map_err(|e| Failure::Runtime(e.to_string()))
+}
+
+/// Restores an offline node.
+fn restore(
+    identity: Identity,
+    cluster: &str,
+    records: impl IntoIterator<Item = (Vec<u8>, Vec<u8>)>,
+) -> Result<Node, RestoreError> {
     let mut config = gossip_core::Config::lan();
+    cluster.clone_into(&mut config.cluster);
     // The store does not record its node's limits, and lower ones would hide some of its contents.
     config.max_state = 1 << 20;
     config.max_datagram = 8192;
     config.max_map = u32::MAX;
-    let mut name = String::from("?");
-    loop {
-        let address = ([127, 0, 0, 1], 1).into();
-        let identity =
-            Identity::new(&name, address).map_err(|e| Failure::Runtime(e.to_string()))?;
-        let wall = SystemTime::now().into();
-        let records = records.iter().map(|(key, value)| (key, value));
-        match Node::restore(
-            config.clone(),
-            identity,
-            [0; 32],
-            Instant::ORIGIN,
-            wall,
-            records,
-        ) {
-            Ok(node) => {
-                return Ok(Contents {
-                    node,
-                    cluster: config.cluster,
-                    has_open_journal: inspection.has_open_journal,
-                });
-            }
-            // The first attempt reveals the owner.
-            Err(RestoreError::Foreign {
-                name: owner,
-                cluster,
-            }) if owner != name || cluster != config.cluster => {
-                (name, config.cluster) = (owner, cluster);
-            }
-            Err(error) => return Err(restore_failure(&error, file)),
-        }
-    }
+    let wall = SystemTime::now().into();
+    Node::restore(config, identity, [0; 32], Instant::ORIGIN, wall, records)
 }
 
 #[cfg(test)]

@@ -41,7 +41,7 @@ use frame::Epoch;
 
 use crate::backend::Shared;
 use crate::creation;
-use crate::database::{Change, Database};
+use crate::database::{Change, Database, Record};
 use crate::error::is_full;
 use crate::loaded::{Inspection, Loaded};
 use crate::overlay::Overlay;
@@ -117,10 +117,10 @@ fn recover(backend: Shared) -> Result<Recovered, Error> {
 }
 
 /// Returns what [`Journaled::load`] would find, without writing to the backend.
-pub(crate) fn inspect(backend: Shared) -> Result<Inspection, Error> {
+pub(crate) fn inspect(backend: Shared) -> Result<Inspection<impl Iterator<Item = Record>>, Error> {
     let recovered = recover(Shared::new(Overlay::new(backend)?))?;
     Ok(Inspection {
-        records: recovered.records.into_records().collect(),
+        records: recovered.records.into_records(),
         has_open_journal: recovered.pending.epoch.is_some(),
     })
 }

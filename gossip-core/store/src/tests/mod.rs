@@ -27,7 +27,7 @@ fn read_tree(disk: &Disk) -> Result<Vec<Record>, redb::Error> {
 }
 
 fn read_store(disk: &Disk) -> Result<Vec<Record>, redb::Error> {
-    Ok(crate::journal::inspect(disk.backend())?.records)
+    Ok(crate::journal::inspect(disk.backend())?.records.collect())
 }
 
 fn open_store(disk: &Disk) -> Result<(Journaled, Vec<Record>), redb::Error> {
