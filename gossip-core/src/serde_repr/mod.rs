@@ -20,8 +20,8 @@ mod tests;
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::fmt;
 
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use serde::de::{Deserialize, Deserializer, Error};
 use serde::ser::{Serialize, Serializer};
 
@@ -79,7 +79,8 @@ impl<'de> Deserialize<'de> for NodeId {
 /// Serialises as the requester's id, a dash, and the ticket in hexadecimal.
 impl Serialize for AnswerToken {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(&format_args!("{}-{}", self.asker, Hex(&self.ticket.0)))
+        let ticket = HEXLOWER.encode(&self.ticket.0);
+        serializer.collect_str(&format_args!("{}-{ticket}", self.asker))
     }
 }
 
@@ -188,37 +189,22 @@ impl<'de> Deserialize<'de> for ClockDeviation {
 
 /// The representation of a value that is not UTF-8.
 #[derive(serde::Serialize)]
-struct Binary<'a> {
-    hex: Hex<'a>,
-}
-
-/// Formats bytes as hexadecimal digits.
-struct Hex<'a>(&'a [u8]);
-
-impl fmt::Display for Hex<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
-
-impl Serialize for Hex<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
+struct Binary {
+    hex: String,
 }
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |digit: u8| char::from(digit).to_digit(16).map(u8::try_from)?.ok();
-    let (pairs, rest) = text.as_bytes().as_chunks::<2>();
-    let byte = |[high, low]: &[u8; 2]| Some(digit(*high)? << 4 | digit(*low)?);
-    rest.is_empty().then(|| pairs.iter().map(byte).collect())?
+    HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()
 }
 
 /// Serialises bytes in the same way as a [`Value`].
 pub(crate) fn value<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
     match core::str::from_utf8(bytes) {
         Ok(text) => serializer.serialize_str(text),
-        Err(_) => Binary { hex: Hex(bytes) }.serialize(serializer),
+        Err(_) => {
+            let hex = HEXLOWER.encode(bytes);
+            Binary { hex }.serialize(serializer)
+        }
     }
 }
 

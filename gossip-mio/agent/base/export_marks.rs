@@ -8,7 +8,8 @@ use std::io::{self, Write};
 
 use serde::Serialize;
 
-use super::invisible::escaped;
+use super::bulk_json;
+use super::invisible::{escaped, is_plain_ascii};
 
 const FIRST_ENDING: &[u8] = b" \t  }";
 const LAST_ENDING: &[u8] = b" \t\t }";
@@ -24,8 +25,8 @@ pub(crate) struct ExportWriter {
 impl ExportWriter {
     pub(crate) fn push(&mut self, out: &mut impl Write, record: &impl Serialize) -> io::Result<()> {
         self.release(out, if self.has_begun { b"}" } else { FIRST_ENDING })?;
-        serde_json::to_writer(&mut self.held, record)?;
-        if !self.held.is_ascii() || self.held.contains(&0x7f) {
+        bulk_json::to_writer(&mut self.held, record)?;
+        if !is_plain_ascii(&self.held) {
             self.held = escaped(&String::from_utf8_lossy(&self.held)).into_bytes();
         }
         let brace = self.held.pop();

@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod answer;
 pub(crate) mod arena;
+pub(crate) mod bulk_json;
 pub(crate) mod durable;
 pub(crate) mod entry;
 pub(crate) mod export_marks;

@@ -220,6 +220,7 @@ impl RecordSet {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::bulk_json;
     use crate::base::records::RecordLine;
 
     const MAX_MAP: usize = 20_000;
@@ -266,7 +267,11 @@ mod tests {
             r#"{"key":"é","value":"","sibling":true}"#,
         ];
         let set = read(&lines.join("\n"), 0).unwrap();
-        let text = |(_, record)| serde_json::to_string(&RecordLine::from(record)).unwrap();
+        let text = |(_, record)| {
+            let mut json = Vec::new();
+            bulk_json::to_writer(&mut json, &RecordLine::from(record)).unwrap();
+            String::from_utf8(json).unwrap()
+        };
         assert_eq!(set.iter().map(text).collect::<Vec<_>>(), lines);
     }
 }

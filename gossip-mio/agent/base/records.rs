@@ -11,6 +11,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_path_to_error::Segment;
 
+use super::bulk_json;
 use super::entry::{JsonKey, JsonValue};
 use super::export_marks::Marks;
 use super::stream::{MALFORMED, Utf8Reader, without_line_break};
@@ -39,11 +40,12 @@ const CR_ALONE: &str = "the lines end in CR alone: save the file with LF or CRLF
 /// A smaller `expires_ms` is a duration or a time in seconds, and would be skipped as expired.
 const MIN_EXPIRES_MS: u64 = 100_000_000_000;
 
-/// One line, as it is written.
+/// One line, as it is written. Write it with [`bulk_json::to_writer`].
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct RecordLine {
     pub(crate) key: Option<Key>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(serialize_with = "bulk_json::serialize_value")]
     pub(crate) value: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) counter: Option<i64>,

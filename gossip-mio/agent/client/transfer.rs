@@ -12,6 +12,7 @@ use super::print::count;
 use super::progress::Progress;
 use crate::api::cluster::Status;
 use crate::api::data::{ImportLine, ImportProgress, ImportResult};
+use crate::base::bulk_json;
 use crate::base::failure::Failure;
 use crate::base::record_set::{MapSize, ReadError, RecordSet};
 use crate::base::records::{INCOMPLETE_MARKER, IfCut, RecordLine};
@@ -189,7 +190,7 @@ fn send(records: &RecordSet, out: &mut dyn Write) -> io::Result<()> {
     for (_, record) in records.iter() {
         (line..record.line).try_for_each(|_| out.write_all(b"\n"))?;
         line = record.line;
-        serde_json::to_writer(&mut *out, &RecordLine::from(record))?;
+        bulk_json::to_writer(&mut *out, &RecordLine::from(record))?;
         progress.show(|| format!("checking line {line}"));
     }
     Ok(())

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::base::invisible::is_plain_ascii;
 use crate::output::printable::escaped;
 use crate::output::report::wall;
 
@@ -33,7 +34,7 @@ pub(crate) fn json_line(value: &impl Serialize) -> Vec<u8> {
 
 /// Escapes the invisible characters of a JSON text. ASCII needs no copy.
 pub(crate) fn into_escaped(text: String) -> String {
-    match text.is_ascii() && !text.contains('\x7f') {
+    match is_plain_ascii(text.as_bytes()) {
         true => text,
         false => escaped(&text),
     }

@@ -41,13 +41,17 @@ pub(crate) fn plain(text: &str) -> String {
         return text.to_owned();
     }
     let mut plain = String::with_capacity(text.len());
+    push_plain(&mut plain, text);
+    plain
+}
+
+fn push_plain(plain: &mut String, text: &str) {
     for c in text.chars() {
         match c.is_control() || is_invisible(c) {
             true => plain.extend(c.escape_default()),
             false => plain.push(c),
         }
     }
-    plain
 }
 
 /// Like [`plain`], and escapes the bytes that are not valid UTF-8.
@@ -55,10 +59,12 @@ pub(crate) fn plain_bytes(bytes: &[u8]) -> String {
     if let Ok(text) = std::str::from_utf8(bytes) {
         return plain(text);
     }
-    let chunks = bytes.utf8_chunks();
-    chunks
-        .map(|chunk| plain(chunk.valid()) + &chunk.invalid().escape_ascii().to_string())
-        .collect()
+    let mut plain = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        push_plain(&mut plain, chunk.valid());
+        plain.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    plain
 }
 
 /// The number of terminal columns that escaped text occupies.
