@@ -42,7 +42,17 @@ fn the_export_of_a_stopped_store_restores_deleted_keys() {
     assert_eq!(run(&b, "delete --prefix cfg/"), "deleted 2 keys\n");
     let backup = succeeded(&output(&["store", "export", store, "cfg/"]));
     succeeded(&b.piped(&["import", "-"], backup.as_bytes()));
-    assert_eq!(run(&b, "export --allow-unsynced"), live);
+    // The restored counter consists of other increments, so only its receipts differ.
+    let without_receipts = |export: &str| -> Vec<serde_json::Value> {
+        let lines = export.lines().map(|line| {
+            let mut line: serde_json::Value = serde_json::from_str(line).unwrap();
+            line.as_object_mut().unwrap().remove("receipts");
+            line
+        });
+        lines.collect()
+    };
+    let restored = run(&b, "export --allow-unsynced");
+    assert_eq!(without_receipts(&restored), without_receipts(&live));
 }
 
 #[test]
