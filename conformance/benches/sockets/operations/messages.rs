@@ -4,7 +4,8 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::thread;
 
 use futures_lite::{Stream, StreamExt};
-use gossip_net::{Blocking, Event, Placement, SecretKey, Value};
+use gossip_net::gossip_core::SecretKey;
+use gossip_net::{Blocking, Event, Placement, Value};
 
 use crate::Outcome;
 use crate::api::Api;
