@@ -63,15 +63,26 @@ def rows(text: str) -> list[list[str]]:
     return [row.split(" | ") for row in re.findall(r"\| (.*) \|$", text, re.MULTILINE)]
 
 
-def book(part: str) -> None:
-    run("simulate", f"book --only {part}")
+def book(part: str) -> list[list[str]]:
+    """Draws the plots of a part, and returns the rows of its table, without the header."""
+    return rows(run("simulate", f"book --only {part}"))[1:]
+
+
+def fill_table(table: list[list[str]]) -> None:
+    """Rewrites a table of the benchmarks whose first two columns identify its rows."""
+    lines = [f"| {row[0]} | {row[1]} |" + " {} |" * len(row[2:]) for row in table]
+    fill(BENCHMARKS, "\n".join(lines), *(cell for row in table for cell in row[2:]))
 
 
 def spread() -> None:
-    book("spread")
-    table = rows(Path("docs/figures/rounds.md").read_text("utf-8"))
+    table = book("spread")
+    fill_table(table)
     rounds = {row[0]: float(row[2]) for row in table if row[1] == "push-pull"}
     fill("docs/concepts.md", "{:.0f} for 10 nodes and {:.1f} for", rounds["10"], rounds["1000"])
+
+
+def sizing() -> None:
+    fill_table(book("sizing"))
 
 
 def large_cluster() -> None:
@@ -210,7 +221,7 @@ PARTS: dict[str, Callable[[], object]] = {
     "phi": partial(book, "phi"),
     "spread": spread,
     "loss": partial(book, "loss"),
-    "sizing": partial(book, "sizing"),
+    "sizing": sizing,
     "large-cluster": large_cluster,
     "detection": detection,
     "replication": replication,

@@ -454,4 +454,4 @@ FAILED for each rule that was broken. The exit code is then 1.";
 
 pub(crate) const BOOK: &str = "\
 phi.svg is drawn from the trace phi.csv in the same directory. The other figures are simulated, \
-which takes over ten minutes in a release build.";
+which takes over ten minutes in a release build. The two tables go to standard output.";
