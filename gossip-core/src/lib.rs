@@ -119,7 +119,7 @@
 //!   never serialised.
 //! - `json`: `Value::from_json` and `Value::parse_json`. Implies `std` and `serde`.
 //! - `tracing`: logging through [`tracing`](https://docs.rs/tracing), under targets that start with
-//!   `gossip::`. The manual (`docs/reference/logging.md`) lists the targets and levels.
+//!   `gossip::`. The manual (`docs/reference/events.md`) lists the targets and levels.
 //! - `unstable`: map internals for tests, exempt from the compatibility promise.
 #![no_std]
 #![cfg_attr(docsrs, feature(doc_cfg))]

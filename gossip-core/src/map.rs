@@ -15,8 +15,8 @@
 //! - An [`AtomicBatch`](crate::AtomicBatch) changes several keys at once on every node.
 //! - Each node expires a value with a TTL independently.
 //!
-//! In the repository, `docs/guarantees.md` lists the exceptions and `docs/protocol/map.md` the
-//! rules.
+//! The repository's `docs/guarantees.md` lists the exceptions, and this crate's
+//! `docs/protocol/map.md` has the rules.
 
 #[cfg(feature = "map")]
 pub use crate::api::forecast::CapacityForecast;

@@ -123,6 +123,9 @@ impl Builder {
     /// Uses a UDP socket that is already bound, instead of `Config::bind` or a custom transport.
     /// The node makes it nonblocking and keeps its buffer sizes. It must not be connected.
     /// With `trust_refusals`, nothing else may send on it, because that would take its ICMP errors.
+    ///
+    /// If it has a traffic class (DSCP), turn `Config::udp_offload` off, because segmented sends
+    /// do not carry the class.
     pub fn socket(mut self, socket: UdpSocket) -> Self {
         self.endpoint = Endpoint::Socket(socket);
         self

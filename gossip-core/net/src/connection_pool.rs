@@ -1,7 +1,7 @@
 //! The sans-IO half of the `tcp` and `auto` transports: framing, connection pooling and fallback.
 //!
 //! A [`Pool`] takes datagrams, received bytes and the time, and returns [`Action`]s for the code
-//! that owns the sockets. `docs/protocol/streams.md` specifies the format and the rules.
+//! that owns the sockets. `gossip-core/docs/protocol/streams.md` has the format and the rules.
 //!
 //! **Not covered by the compatibility promise.** This module is public for the simulator and the
 //! fuzzer.

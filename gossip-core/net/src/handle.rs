@@ -33,6 +33,10 @@ use crate::tls::Tls;
 /// The futures are cancel-safe, except that a dropped [`delete_prefix`](Self::delete_prefix) leaves
 /// the keys that it has not reached.
 ///
+/// Every stream yields to its executor after 1 ms or 128 items, so that the node can run. A single
+/// `Pending` therefore does not mean that it is empty. A combinator that merges two busy streams
+/// can hide both yields, so call your runtime's `yield_now` after each merged item.
+///
 /// ```
 /// # tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(async {
 /// # use gossip_net::{Builder, Config, transport::MemoryNetwork};

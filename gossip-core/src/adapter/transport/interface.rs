@@ -18,6 +18,11 @@ use super::stats::Monitor;
 /// [`Config::max_datagram`](crate::Config::max_datagram) bytes, 1,400 by default, or declare a lower
 /// [limit](Self::max_datagram).
 ///
+/// A transport that dials from another endpoint than the one that listens should prefix each
+/// datagram with the listening port, to report that as the source. Otherwise no seed appears to
+/// answer. One that wraps another transport must forward the provided methods too, such as
+/// [`max_datagram`](Self::max_datagram) and [`deadline`](Self::deadline).
+///
 /// The node's event loop calls these methods without holding the node's lock. They must not block.
 /// A method that returns `Pending` arranges for the context's waker to be woken, from any thread,
 /// when it can make progress. The transport is dropped before `Handle::join` returns.
@@ -93,7 +98,8 @@ pub trait Transport: Send {
     /// sends nothing larger and needs no path MTU search. That setting must match on all nodes.
     /// Return the same value everywhere, and set it on nodes that use another transport: a peer
     /// with a higher one has to search the path, and both emit
-    /// [`SettingsDiffer`](crate::Event::SettingsDiffer).
+    /// [`SettingsDiffer`](crate::Event::SettingsDiffer). That search delays the peer's large
+    /// transfers by 20 s or more.
     #[doc(alias = "mtu")]
     fn max_datagram(&self) -> Option<usize> {
         None

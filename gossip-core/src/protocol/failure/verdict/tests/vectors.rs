@@ -57,7 +57,7 @@ fn verdicts_match_the_test_vectors() {
         silent: members that did not answer the probes of node 0. heard: members that \
         node 0 hears. down: members that are down by a majority of witnesses. \
         doubtful: members that node 0 should probe. See rules F22 to F30 in \
-        docs/protocol/failure-detection.md in the repository.";
+        docs/protocol/failure-detection.md.";
     assert_holds(
         "vectors/verdicts.json",
         &lines(about, &[("cases", results.collect())]),
