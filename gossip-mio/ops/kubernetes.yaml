@@ -6,7 +6,7 @@
 #   kubectl exec gossip-0 -- /gossip members
 #
 # Do not apply this over a running StatefulSet that has no volume claim or no key. Follow the steps
-# in docs/operations/containers.md.
+# in CHANGELOG.md.
 #
 # A cluster cannot be renamed. If yours already runs without a name, leave NAME empty.
 #

@@ -1,4 +1,4 @@
-//! A gossip node on [smoltcp], as `docs/devices.md` explains.
+//! A gossip node on [smoltcp], as this package's README explains.
 //!
 //! Firmware copies `driver.rs`. The other modules run it without hardware.
 #![no_std]

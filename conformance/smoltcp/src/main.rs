@@ -29,7 +29,7 @@ fn run() -> Result<(), Box<dyn Error>> {
     }
     // smoltcp would create a missing device, which is down, and panic at the first frame.
     if !std::fs::read_to_string("/proc/net/dev")?.contains(" tap0:") {
-        return Err("create tap0 and set it up; see docs/devices.md".into());
+        return Err("create tap0 and set it up; see conformance/smoltcp/README.md".into());
     }
     let mut board = gossip_smoltcp_example::tap::Board::new(name, parse(address)?, config)?;
     while board.turn(|event| println!("{event}"))? {}

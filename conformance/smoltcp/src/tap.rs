@@ -40,8 +40,9 @@ impl Board {
         let identity = Identity::new(name, address.into())?;
         let started = std::time::Instant::now();
         let node = Node::new(config, identity, random, Instant::ORIGIN, wall())?;
-        let device = TunTapInterface::new("tap0", Medium::Ethernet)
-            .map_err(|error| format!("cannot open tap0: {error}; see docs/devices.md"))?;
+        let device = TunTapInterface::new("tap0", Medium::Ethernet).map_err(|error| {
+            format!("cannot open tap0: {error}; see conformance/smoltcp/README.md")
+        })?;
         let mut stack = stack(device, *address.ip());
         let driver = Driver::new(Box::new(node), address.port(), &mut stack)?;
         Ok(Self {

@@ -182,6 +182,18 @@ fn every_chapter_is_listed_in_the_summary() {
 }
 
 #[test]
+fn the_book_stays_short_and_cites_no_rule() {
+    let mut chapters = pages(&book());
+    chapters.retain(|page| !page.ends_with("SUMMARY.md"));
+    assert!(chapters.len() <= 25, "{} pages", chapters.len());
+    for page in chapters {
+        for (label, _) in links(&read(&page)) {
+            assert!(!is_rule(&label), "{} cites {label}", page.display());
+        }
+    }
+}
+
+#[test]
 fn every_rust_block_is_an_excerpt_of_compiled_code() {
     let (sources, mut seen) = (sources(), 0);
     let readme = root().join("README.md");
@@ -324,7 +336,7 @@ fn the_root_pages_stay_short() {
         let bytes = read(&root().join(name)).len();
         assert!(
             bytes <= 8000,
-            "{name} has {bytes} bytes: move detail to docs/"
+            "{name} has {bytes} bytes: move detail to another page"
         );
     }
 }

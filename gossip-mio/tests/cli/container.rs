@@ -24,6 +24,14 @@ fn page(name: &str) -> String {
     fs::read_to_string(format!("{root}/../docs/operations/{name}")).unwrap()
 }
 
+/// The manual's section on Docker.
+fn docker_section() -> String {
+    let page = page("deployment.md");
+    let (_, rest) = page.split_once("## Docker").unwrap();
+    let (section, _) = rest.split_once("## Kubernetes").unwrap();
+    section.to_owned()
+}
+
 #[test]
 fn the_manifest_names_the_cluster_and_can_keep_an_empty_name() {
     for name in ["production", ""] {
@@ -48,8 +56,7 @@ fn the_manifest_limits_evictions_and_has_a_service_of_ready_pods() {
 
 #[test]
 fn each_example_has_a_key_a_store_and_three_seeds() {
-    let page = page("containers.md");
-    let (docker, _) = page.split_once("## Kubernetes").unwrap();
+    let docker = docker_section();
     let examples = Vec::from_iter(docker.split("\n**").skip(1).chain([MANIFEST]));
     assert_eq!(examples.len(), 4);
     for example in examples {
@@ -65,11 +72,11 @@ fn each_example_has_a_key_a_store_and_three_seeds() {
 /// A setting that our own deployments need is a wrong default.
 #[test]
 fn the_shipped_deployments_override_no_default_for_safety() {
-    let containers = page("containers.md");
+    let docker = docker_section();
     let deployment = page("deployment.md");
     let (_, file) = deployment.split_once("```toml\n").unwrap();
     for shipped in [
-        containers.split_once("## Kubernetes").unwrap().0,
+        docker.as_str(),
         file.split_once("```").unwrap().0,
         MANIFEST,
         include_str!("../../ops/Dockerfile"),

@@ -30,6 +30,8 @@ const GETTING_STARTED: &str = "docs/getting-started.md";
 #[derive(Clone, Copy)]
 struct Page {
     path: &'static str,
+    /// The headings of the sections to run. If there are none, the whole page is run.
+    sections: &'static [&'static str],
     /// The prebuilt example that stands in for the program on the page.
     example: Option<&'static str>,
     start: Start,
@@ -54,36 +56,46 @@ enum Start {
 const PAGES: [Page; 6] = [
     Page {
         path: "README.md",
+        sections: &[],
         example: None,
         start: Start::Checkout,
         outcomes: 4,
     },
     Page {
         path: GETTING_STARTED,
+        sections: &[],
         example: Some(include_str!("../../examples/service.rs")),
         start: Start::EmptyDirectory,
         outcomes: 9,
     },
     Page {
         path: "docs/scenarios.md",
+        sections: &[],
         example: None,
         start: Start::Installed,
         outcomes: 10,
     },
     Page {
         path: "docs/operations/nodes.md",
+        sections: &[
+            "Add a node",
+            "Replace or move a node",
+            "Decommission a node",
+        ],
         example: None,
         start: Start::Cluster,
         outcomes: 2,
     },
     Page {
-        path: "docs/operations/backup.md",
+        path: "docs/operations/data.md",
+        sections: &["Back up", "Restore", "Copies of a store"],
         example: None,
         start: Start::Cluster,
         outcomes: 5,
     },
     Page {
         path: "docs/simulation.md",
+        sections: &[],
         example: None,
         start: Start::BesideCheckout,
         outcomes: 1,
@@ -126,10 +138,13 @@ fn run(page: Page, mode: &str) -> Result<(), Failed> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let scratch = tempfile::tempdir()?;
     let mut text = fs::read_to_string(root.join(page.path))?;
+    if !page.sections.is_empty() {
+        let sections = page.sections.iter();
+        text = sections.map(|heading| section(&text, heading)).collect();
+    }
     if matches!(page.start, Start::Cluster) {
         let guide = fs::read_to_string(root.join(GETTING_STARTED))?;
-        let (_, section) = guide.split_once("## Start three nodes").unwrap();
-        text.insert_str(0, section.split_once("\n## ").unwrap().0);
+        text.insert_str(0, section(&guide, "Start three nodes"));
     }
     if matches!(page.start, Start::BesideCheckout) {
         text.truncate(text.find("## Fuzz your service").unwrap());
@@ -166,6 +181,12 @@ fn run(page: Page, mode: &str) -> Result<(), Failed> {
     } else {
         Err(format!("{status}\n{}", fs::read_to_string(log_path)?).into())
     }
+}
+
+/// The text under a second-level heading, with its subsections.
+fn section<'a>(text: &'a str, heading: &str) -> &'a str {
+    let (_, rest) = text.split_once(&format!("\n## {heading}\n")).unwrap();
+    rest.split("\n## ").next().unwrap()
 }
 
 /// Translates every code block of a page to shell commands.

@@ -28,7 +28,7 @@ fn containers() -> [Host; 4] {
     })
 }
 
-/// The flags of the Compose file in `docs/operations/containers.md`.
+/// The flags of the Compose file in `docs/operations/deployment.md`.
 pub(crate) fn compose() {
     let hosts = containers();
     let names = Names::new();
@@ -38,7 +38,7 @@ pub(crate) fn compose() {
         (ADDRESSES[2], "node-3"),
     ]);
     let root = env!("CARGO_MANIFEST_DIR");
-    let page = fs::read_to_string(format!("{root}/../docs/operations/containers.md")).unwrap();
+    let page = fs::read_to_string(format!("{root}/../docs/operations/deployment.md")).unwrap();
     let (_, command) = page.split_once("command: >\n    agent").unwrap();
     let (flags, _) = command.split_once("\n\n").unwrap();
     let start = |n: usize| {

@@ -1,4 +1,4 @@
-//! Two sites of which only the bridges are connected, as in `docs/operations/datacenters.md`.
+//! Two sites of which only the bridges are connected, as in `docs/operations/network.md`.
 
 use std::{fs, thread};
 
@@ -27,10 +27,7 @@ fn expect(agent: &Agent, command: &str, code: i32, text: &str) {
 
 /// The commands of the page's key rotation.
 fn documented_steps() -> Vec<String> {
-    let page = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../docs/operations/datacenters.md"
-    );
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations/network.md");
     let page = fs::read_to_string(page).unwrap();
     let (_, section) = page.split_once("## Rotate a key").unwrap();
     let rows = section

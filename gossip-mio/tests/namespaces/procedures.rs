@@ -1,4 +1,4 @@
-//! The rolling restart, upgrade and rollback of `docs/operations/upgrades.md`.
+//! The rolling restart, upgrade and rollback of `docs/operations/nodes.md`.
 //!
 //! The links are so slow that the map takes seconds to cross them, and each step starts as soon as
 //! the commands of the manual allow it.
@@ -12,10 +12,7 @@ use serde_json::Value;
 use crate::agent::{Agent, GOSSIP, until_within};
 use crate::network::Host;
 
-const MANUAL: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../docs/operations/upgrades.md"
-);
+const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations/nodes.md");
 
 /// The commands of the manual.
 const LEAVE: &str = "leave --timeout 2m";

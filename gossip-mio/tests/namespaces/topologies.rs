@@ -1,6 +1,6 @@
 //! Networks in which a node's source address is not simply the address that it advertises.
 //!
-//! `docs/operations/deployment.md` recommends the flags that these tests use.
+//! `docs/operations/network.md` recommends the flags that these tests use.
 
 use std::fs;
 

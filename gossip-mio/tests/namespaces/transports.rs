@@ -184,7 +184,7 @@ pub(crate) fn forty_agents() {
     assert_nobody_was_down(&agents);
 }
 
-/// The rolling restarts in `docs/operations/transports.md`, from UDP to TCP and back.
+/// The rolling restarts in `docs/operations/network.md`, from UDP to TCP and back.
 pub(crate) fn rolling_change() {
     let host = Host::new("host");
     let start = |n: usize, transport: &str| {

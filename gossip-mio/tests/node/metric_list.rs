@@ -1,4 +1,4 @@
-//! Metrics as data, the counters of requests, and the registry example of `docs/embedding.md`.
+//! Metrics as data, the counters of requests, and the registry example of the manual.
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,

@@ -1,5 +1,5 @@
 //! Times each feature through each interface at three sizes, and prints a Markdown table. Needs
-//! Linux. `docs/internals/benchmarking.md` describes the method. To add a row, see `rows.rs`.
+//! Linux. `BENCHMARKING.md` describes the method. To add a row, see `rows.rs`.
 //!
 //! ```sh
 //! cargo build --release -p gossip-mio -p gossip-bench --features cli,operations --bin gossip --bin operations
