@@ -80,6 +80,7 @@ impl Host {
             if page.is_complete {
                 return Some(latest_values(updates));
             }
+            self.give_way();
         }
         None
     }

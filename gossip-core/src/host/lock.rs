@@ -3,7 +3,7 @@
 //! The standard mutex is unfair: a thread that unlocks it and locks it again usually overtakes one
 //! that is asleep. Threads that write in a tight loop would then delay heartbeats.
 
-use core::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use core::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
 
 /// Who asks for the lock.
@@ -23,6 +23,9 @@ pub(super) struct PriorityLock<T> {
     gate: Mutex<()>,
     /// Spares handles the gate while it is open. It guards no data, so it needs no ordering.
     is_gate_closed: AtomicBool,
+    /// How many handles have had to wait for the lock, and how many of them have got it since.
+    waits_begun: AtomicUsize,
+    waits_ended: AtomicUsize,
 }
 
 impl<T> PriorityLock<T> {
@@ -31,6 +34,8 @@ impl<T> PriorityLock<T> {
             value: Mutex::new(value),
             gate: Mutex::new(()),
             is_gate_closed: AtomicBool::new(false),
+            waits_begun: AtomicUsize::new(0),
+            waits_ended: AtomicUsize::new(0),
         }
     }
 
@@ -47,8 +52,26 @@ impl<T> PriorityLock<T> {
                 if self.is_event_loop_waiting() {
                     drop(lock(&self.gate));
                 }
-                lock(&self.value)
+                self.try_lock().unwrap_or_else(|| {
+                    self.waits_begun.fetch_add(1, Relaxed);
+                    let value = lock(&self.value);
+                    self.waits_ended.fetch_add(1, Relaxed);
+                    value
+                })
             }
+        }
+    }
+
+    /// Lets as many handles have the lock as are waiting for it now. Call this without the lock,
+    /// between the steps of a long operation.
+    pub(super) fn give_way(&self) {
+        let begun = self.waits_begun.load(Relaxed);
+        while begun
+            .wrapping_sub(self.waits_ended.load(Relaxed))
+            .cast_signed()
+            > 0
+        {
+            std::thread::yield_now();
         }
     }
 

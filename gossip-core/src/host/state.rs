@@ -168,6 +168,11 @@ impl Host {
         Guard::new(&self.state, self.caller)
     }
 
+    /// See [`PriorityLock::give_way`].
+    pub(super) fn give_way(&self) {
+        self.state.give_way();
+    }
+
     /// Shared access to the node. Locking it while holding the lease deadlocks.
     pub(super) fn lease(&self) -> Lease<'_, Node> {
         self.readers.current().unwrap_or_else(|| {
