@@ -7,7 +7,7 @@
 //! Invariants:
 //! - No page is empty.
 //! - A page has one head per slot. The index has one head per page, except for the first page.
-//! - A page counts its writes that have a value, visible or hidden.
+//! - `values` has one count per page, which includes hidden writes.
 //! - `len` counts the keys of all pages.
 
 use alloc::boxed::Box;
@@ -25,6 +25,9 @@ const MAX_PAGE_KEYS: usize = 256;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyIndex {
     pages: Vec<Page>,
+    /// For each page, the number of its keys' writes that have a value. They are kept together, so
+    /// that a scan passes pages of tombstones quickly.
+    values: Vec<usize>,
     len: usize,
     /// The abbreviated lower bounds of all pages but the first.
     heads: Heads<WideHead>,
@@ -38,8 +41,6 @@ struct Page {
     heads: Heads<u64>,
     /// The first write of each key.
     slots: Vec<WriteSlot>,
-    /// The number of its keys' writes that have a value.
-    values: usize,
 }
 
 /// The position of a key, or its insertion point.
@@ -97,14 +98,11 @@ impl Page {
             .slots
             .split_off(MAX_PAGE_KEYS.saturating_mul(3).div_euclid(4));
         self.slots.shrink_to_fit();
-        let values = count_values(slab, &slots);
-        self.values = self.values.saturating_sub(values);
         let lower_bound = slots.first().map_or(&[][..], |slot| key_at(slab, *slot));
         let mut upper = Self {
             lower_bound: lower_bound.into(),
             heads: Heads::default(),
             slots,
-            values,
         };
         upper.make_heads(slab);
         self.make_heads(slab);
@@ -151,6 +149,7 @@ impl KeyIndex {
     /// Removes an empty page. If it was the first, the next page inherits its lower bound.
     fn remove_page(&mut self, at: usize) {
         let page = self.pages.remove(at);
+        self.values.remove(at);
         if at == 0
             && let Some(first) = self.pages.first_mut()
         {
@@ -174,16 +173,21 @@ impl KeyIndex {
         self.len = self.len.saturating_add(1);
         if self.pages.is_empty() {
             self.pages.push(Page::default());
+            self.values.push(0);
         }
+        self.count_value(slab, key_pos, slot);
         let Some(page) = self.pages.get_mut(key_pos.page) else {
             debug_assert!(false, "`find` gives one of the pages");
             return;
         };
-        page.values = page
-            .values
-            .saturating_add((!slab.is_tombstone(slot)).into());
         if let Some(upper) = page.insert(slab, key_pos.index, slot) {
-            self.insert_page(key_pos.page.saturating_add(1), upper);
+            let moved = count_values(slab, &upper.slots);
+            if let Some(values) = self.values.get_mut(key_pos.page) {
+                *values = values.saturating_sub(moved);
+            }
+            let at = key_pos.page.saturating_add(1);
+            self.values.insert(at, moved);
+            self.insert_page(at, upper);
         }
     }
 
@@ -192,18 +196,20 @@ impl KeyIndex {
         let first = self.first(key_pos);
         slab.link(slot, first);
         self.set(key_pos, slot);
-        if let Some(page) = self.pages.get_mut(key_pos.page) {
-            page.values = page
-                .values
-                .saturating_add((!slab.is_tombstone(slot)).into());
+        self.count_value(slab, key_pos, slot);
+    }
+
+    fn count_value(&mut self, slab: &Slab, key_pos: KeyPosition, slot: WriteSlot) {
+        if let Some(values) = self.values.get_mut(key_pos.page) {
+            *values = values.saturating_add((!slab.is_tombstone(slot)).into());
         }
     }
 
     /// Records that a write of the key at `key_pos` has lost its value, or is about to be unlinked.
     pub(crate) fn uncount_value(&mut self, key_pos: KeyPosition) {
-        if let Some(page) = self.pages.get_mut(key_pos.page) {
-            debug_assert!(page.values > 0, "every value is counted");
-            page.values = page.values.saturating_sub(1);
+        if let Some(values) = self.values.get_mut(key_pos.page) {
+            debug_assert!(*values > 0, "every value is counted");
+            *values = values.saturating_sub(1);
         }
     }
 
@@ -254,27 +260,30 @@ impl KeyIndex {
 
     /// The first write of each key from `key_pos` on, in key order.
     pub(crate) fn from(&self, key_pos: KeyPosition) -> impl Iterator<Item = WriteSlot> {
-        self.slots_from(key_pos, 0)
+        let pages = key_pos.page..self.pages.len();
+        pages
+            .flat_map(move |page| self.slots_from(key_pos, page))
+            .copied()
     }
 
     /// Like [`from`](Self::from), but skips the pages that have only tombstones.
     pub(crate) fn near_values_from(&self, key_pos: KeyPosition) -> impl Iterator<Item = WriteSlot> {
-        self.slots_from(key_pos, 1)
+        let counts = self.values.iter().enumerate().skip(key_pos.page);
+        counts
+            .filter(|(_, values)| **values > 0)
+            .flat_map(move |(page, _)| self.slots_from(key_pos, page))
+            .copied()
     }
 
-    fn slots_from(
-        &self,
-        key_pos: KeyPosition,
-        min_values: usize,
-    ) -> impl Iterator<Item = WriteSlot> {
-        let pages = self.pages.iter().skip(key_pos.page).enumerate();
-        pages
-            .filter(move |(_, page)| page.values >= min_values)
-            .flat_map(move |(n, page)| {
-                let start = if n == 0 { key_pos.index } else { 0 };
-                page.slots.get(start..).unwrap_or_default()
-            })
-            .copied()
+    /// The slots of a page that are not before `key_pos`.
+    fn slots_from(&self, key_pos: KeyPosition, page: usize) -> &[WriteSlot] {
+        let start = if page == key_pos.page {
+            key_pos.index
+        } else {
+            0
+        };
+        let slots = self.pages.get(page).and_then(|it| it.slots.get(start..));
+        slots.unwrap_or_default()
     }
 
     /// Checks the invariants of this module. O(n).
@@ -283,12 +292,13 @@ impl KeyIndex {
         let keys = self.pages.iter().map(|page| page.slots.len());
         assert_eq!(keys.sum::<usize>(), self.len);
         assert_eq!(self.heads.list.len(), self.pages.len().saturating_sub(1));
+        let values = self.pages.iter().map(|it| count_values(slab, &it.slots));
+        assert!(values.eq(self.values.iter().copied()));
         let start = KeyPosition { page: 0, index: 0 };
         let key = |slot| key_at(slab, slot);
         assert!(self.from(start).map(key).is_sorted_by(|a, b| a < b));
         for page in &self.pages {
             assert!(!page.slots.is_empty() && page.slots.len() <= MAX_PAGE_KEYS);
-            assert_eq!(page.values, count_values(slab, &page.slots));
             let heads = page.slots.iter().map(|slot| page.heads.head(key(*slot)));
             assert!(heads.eq(page.heads.list.iter().copied()));
         }
