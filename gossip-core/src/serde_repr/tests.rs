@@ -335,7 +335,7 @@ fn commands() -> Vec<Command> {
 }
 
 /// The names of all variants, extracted from serde's error for an unknown one.
-fn kinds<T: DeserializeOwned + fmt::Debug>(tag: &str) -> BTreeSet<String> {
+fn kinds<T: DeserializeOwned + core::fmt::Debug>(tag: &str) -> BTreeSet<String> {
     let refused = from_str::<T>(&json!({ tag: "?" }).to_string()).unwrap_err();
     let refused = refused.to_string();
     let kinds = refused.split('`').skip(3).step_by(2);

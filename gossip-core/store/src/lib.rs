@@ -87,6 +87,9 @@ pub use loaded::Inspection;
 use loaded::Loaded;
 use writer::Writer;
 
+/// A key and its value.
+type Record = (Vec<u8>, Vec<u8>);
+
 /// The upper limit of the time between two batches, so that adding it to an `Instant` cannot
 /// overflow.
 const MAX_PACE: Duration = Duration::from_secs(100 * 365 * 86_400);
@@ -173,7 +176,7 @@ impl Store {
     /// Fails if the file is missing, open for writing, damaged or inaccessible.
     pub fn scan<P: AsRef<Path>>(
         path: P,
-    ) -> Result<Inspection<impl Iterator<Item = (Vec<u8>, Vec<u8>)> + use<P>>, OpenError> {
+    ) -> Result<Inspection<impl Iterator<Item = Record> + use<P>>, OpenError> {
         file::inspect(path.as_ref())
     }
 

@@ -52,7 +52,7 @@ impl Bare {
 
     /// Gives the node a command, and then does what an event loop must.
     fn command(&mut self, command: Command) -> Outcome<()> {
-        self.now = self.now + COMMAND_INTERVAL;
+        self.now += COMMAND_INTERVAL;
         self.node.handle_command(self.now, command)?;
         if self.node.poll_timeout().is_some_and(|due| due <= self.now) {
             self.node.handle_timeout(self.now);
