@@ -63,7 +63,11 @@ impl Control {
                 true => gossip_core::Value::new(preview(bytes)).ok()?,
                 false => reading.to_value(),
             };
-            Some(entry_of(node, key, reading, value))
+            let mut entry = entry_of(node, key, reading, value);
+            if wants_preview {
+                entry.siblings = sibling_count(node, key);
+            }
+            Some(entry)
         };
         let size = |one: &MapEntry| one.value.as_ref().map_or(0, gossip_core::Value::len);
         let page = self.page((prefix, after), limit, copy, size);
@@ -150,6 +154,12 @@ impl Control {
     }
 }
 
+/// The number of a key's values, if it has several.
+fn sibling_count(node: &Node, key: &str) -> Option<usize> {
+    let count = map::visible_values(node, &Key::new(key).ok()?).len();
+    (count > 1).then_some(count)
+}
+
 fn visible_or_refusal<'a>(node: &'a Node, key: &Key) -> Result<Vec<Reading<'a>>, Refusal> {
     let readings = map::visible_values(node, key);
     if readings.is_empty() {
@@ -173,6 +183,7 @@ fn entry_of(node: &Node, key: &str, reading: &Reading<'_>, value: gossip_core::V
         key: key.to_owned(),
         counter: value.as_counter().is_some(),
         truncated: value.len() < bytes,
+        siblings: None,
         value: Some(value),
         stamp: Some(reading.stamp),
         written_ms: Some(reading.stamp.time().as_millis()),
