@@ -76,6 +76,8 @@ mod outdated;
 #[cfg(unix)]
 mod page;
 #[cfg(unix)]
+mod page_faults;
+#[cfg(unix)]
 mod pipes;
 #[cfg(unix)]
 mod playground;

@@ -7,31 +7,39 @@ use serde_json::{Value, json};
 
 use crate::agent::Agent;
 use crate::browser::Browser;
+use crate::harness::until;
 use crate::http::{ask, readable};
+use crate::map::{ready, run};
+use crate::schema;
 
-fn open(address: SocketAddr) -> Browser {
+/// Opens the page once the agent is ready, because the browser logs a failed probe as an error.
+pub(crate) fn open(address: SocketAddr) -> Browser {
+    until("the agent is ready", || {
+        let (head, _) = ask(address, "GET /readyz", "");
+        head.starts_with("HTTP/1.1 200")
+    });
     Browser::open(&format!("http://{address}/"))
 }
 
 /// Waits until an element is visible and contains the text.
-fn shows(browser: &mut Browser, id: &str, text: &str) {
+pub(crate) fn shows(browser: &mut Browser, id: &str, text: &str) {
     let (element, text) = (format!("document.getElementById('{id}')"), json!(text));
     browser.wait_for(&format!(
         "{element}.checkVisibility() && {element}.textContent.includes({text})"
     ));
 }
 
-fn is_visible(browser: &mut Browser, id: &str) -> Value {
+pub(crate) fn is_visible(browser: &mut Browser, id: &str) -> Value {
     browser.evaluate(&format!(
         "document.getElementById('{id}').checkVisibility()"
     ))
 }
 
-fn click(browser: &mut Browser, selector: &str) {
+pub(crate) fn click(browser: &mut Browser, selector: &str) {
     browser.evaluate(&format!("document.querySelector('{selector}').click()"));
 }
 
-fn enter(browser: &mut Browser, id: &str, text: &str) {
+pub(crate) fn enter(browser: &mut Browser, id: &str, text: &str) {
     let (element, text) = (format!("document.getElementById('{id}')"), json!(text));
     browser.evaluate(&format!(
         "{element}.value = {text}; {element}.dispatchEvent(new Event('input'))"
@@ -88,6 +96,11 @@ fn the_page_follows_a_killed_member_and_a_restarted_agent() {
     let _again = Agent::start("again", &["--dev", "--http", &address.to_string()]);
     shows(browser, "name", "again");
     shows(browser, "events", "started again");
+    shows(
+        browser,
+        "events",
+        "gap  this position is from another agent",
+    );
     assert_eq!(is_visible(browser, "error"), false);
 }
 
@@ -295,4 +308,55 @@ fn the_page_shows_member_state_against_its_limit() {
     shows(browser, "about", "Member statenone");
     browser.wait_for("at('owners').hidden && !at('advice').textContent.includes('full')");
     assert!(browser.console().is_empty(), "{:?}", browser.console());
+}
+
+#[test]
+#[ignore = "requires chromium"]
+fn the_page_marks_a_key_with_siblings() {
+    let (a, address) = readable("a", &["--dev"]);
+    let browser = &mut open(address);
+    let b = ready("b", &[]);
+    for (agent, value) in [(&a, "old"), (&b, "new")] {
+        run(agent, &format!("keep owner {value}"));
+        run(agent, "add hits 1");
+    }
+    run(&a, &format!("join {} --timeout 40s", b.address));
+    shows(browser, "map", "ownernewLatest of 2 siblings");
+    // The subtotals of a counter are not siblings.
+    shows(browser, "map", "hits2");
+    let marks = browser.evaluate("at('map').querySelectorAll('.status').length");
+    assert_eq!(marks, 1);
+    let (_, body) = ask(address, "GET /v1/map?preview", "");
+    schema::check("map", &serde_json::from_str(&body).unwrap());
+}
+
+#[test]
+#[ignore = "requires chromium"]
+fn a_phone_shows_a_whole_value() {
+    let (a, address) = readable("a", &["--dev"]);
+    let browser = &mut open(address);
+    let size = json!({ "width": 390, "height": 844, "deviceScaleFactor": 1, "mobile": true });
+    browser.order("Emulation.setDeviceMetricsOverride", size);
+    run(&a, &format!("put k={} --ttl 1h", "v".repeat(300)));
+    shows(browser, "map", "vvv");
+    browser.evaluate("window.value = at('map').querySelector('.clipped')");
+    for layout in [
+        "value.clientWidth > 300",
+        "value.scrollHeight === value.clientHeight",
+        "document.documentElement.scrollWidth <= 390",
+    ] {
+        assert_eq!(browser.evaluate(layout), true, "{layout}");
+    }
+}
+
+#[test]
+#[ignore = "requires chromium"]
+fn the_focus_follows_a_member_whose_row_moves() {
+    let (z, address) = readable("z", &["--dev"]);
+    let browser = &mut open(address);
+    shows(browser, "members-range", "1 of 1");
+    browser.evaluate("at('members').querySelector('button').focus()");
+    let _b = Agent::start("b", &["--seed", &z.address]);
+    browser.wait_for("at('members').textContent.startsWith('b')");
+    assert_eq!(browser.evaluate("document.activeElement.textContent"), "z");
 }
