@@ -42,6 +42,7 @@ pub mod service;
 pub mod sim;
 #[doc(hidden)]
 pub mod stats;
+#[cfg(not(target_family = "wasm"))]
 pub mod suite;
 #[cfg(feature = "tools")]
 #[doc(hidden)]

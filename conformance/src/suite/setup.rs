@@ -4,7 +4,6 @@ use std::io::{self, Write};
 use std::net::{SocketAddr, TcpStream};
 
 use gossip_core::adapter::{Config, TransportKind};
-#[cfg(not(target_family = "wasm"))]
 use gossip_net::connection_pool::{encode_datagram, preamble};
 
 #[cfg(feature = "tls")]
@@ -112,12 +111,3 @@ impl Stranger {
         self.0.flush()
     }
 }
-
-// WebAssembly has no `gossip-net`. It has no sockets either, so `connect` fails before these run.
-#[cfg(target_family = "wasm")]
-const fn preamble(_: SocketAddr) -> [u8; 0] {
-    []
-}
-
-#[cfg(target_family = "wasm")]
-const fn encode_datagram(_: &[u8], _: &mut [u8]) {}
