@@ -70,7 +70,7 @@ impl Adapter for Runtime {
 impl suite::Events for Events {
     fn next(&mut self, max_wait: Duration) -> Result<Event, NoEvent> {
         let Self(runtime, events) = self;
-        let next = async { events.next().await.ok_or(NoEvent::Ended) };
+        let next = async { StreamExt::next(events).await.ok_or(NoEvent::Ended) };
         let late = async {
             runtime.sleep(max_wait).await;
             Err(NoEvent::Yet)
