@@ -3,11 +3,12 @@
 
 const WAYS = ["push", "pull", "push-pull", "eager push"];
 const INTERVAL = 1000;
-const OFF = 0, PAUSED = 2;
+const OFF = 0, RUNNING = 1, PAUSED = 2;
 const PING = 1, PONG = 2, HEARTBEAT = 0, PROBE = 10;
 
 const compiled = () => WebAssembly.compile(Uint8Array.from(atob(MODULE), letter => letter.charCodeAt(0)));
 
+// Each method that changes the cluster returns whether the change took place.
 class Cluster {
   constructor(module, { seed, nodes, way }) {
     this.calls = new WebAssembly.Instance(module).exports;
@@ -19,6 +20,8 @@ class Cluster {
     this.calls.begin(seed, nodes, way);
     // The latest write: when it was, and the time and the bytes that it took until all knew it.
     this.latest = null;
+    // The value of the latest write that was not a delete.
+    this.colour = 0;
     this.look();
   }
 
@@ -60,22 +63,58 @@ class Cluster {
     return opinions.filter(({ phi }) => phi >= 0);
   }
 
-  // Cuts so many nodes off from the others, from the first one on. None makes the ring whole.
-  split(first = 0, count = 0) {
-    this.calls.split(first, count);
-    this.part = count ? { first, count } : null;
+  // Moves a host's process to the state OFF, RUNNING or PAUSED.
+  setProcess(host, process) {
+    const before = this.hosts[host].process;
+    const call = { [OFF]: "kill", [RUNNING]: "start", [PAUSED]: "pause" }[process];
+    this.calls[call](host);
+    this.look();
+    return this.hosts[host].process !== before;
   }
 
-  // One node hears nothing, or `null` does.
+  // Cuts so many nodes off from the others, from the first one on. None makes the ring whole.
+  split(first = 0, count = 0) {
+    if (!count && !this.part) return false;
+    this.calls.split(first, count);
+    this.part = count ? { first, count } : null;
+    return true;
+  }
+
+  // The module blocks the input of one node at a time.
+  canDeafen(host) {
+    return this.deaf === null || this.deaf === host;
+  }
+
+  // Blocks the input of a node, or unblocks it with `null`.
   deafen(host) {
+    if (host !== null && !this.canDeafen(host)) return false;
     this.calls.deafen(host ?? this.hosts.length);
     this.deaf = host;
+    return true;
+  }
+
+  // A write is tracked by its value, so it needs a value that no node has.
+  isUnused(value) {
+    return this.hosts.every(host => host.value !== value);
+  }
+
+  // A node that lacks the value writes no tombstone, so its delete would do nothing.
+  canWrite(host, value) {
+    if (this.hosts[host].process !== RUNNING) return false;
+    return value ? this.isUnused(value) : this.hosts[host].value !== 0;
   }
 
   // A node writes a value, or deletes it with 0.
   write(host, value) {
+    if (!this.canWrite(host, value)) return false;
+    const from = this.bytes;
     this.calls.write(host, value);
-    this.latest = { value, at: this.time, from: this.bytes, isKnown: false };
     this.look();
+    // The module does not report a refusal, so read the value back.
+    if (this.hosts[host].value !== value) return false;
+    this.latest = { value, at: this.time, from, isKnown: false };
+    this.colour = value || this.colour;
+    this.look();
+    return true;
   }
 }

@@ -112,8 +112,8 @@ function drawNode(pen, [x, y], dot, host, others, isChosen) {
   }
 }
 
-function drawRing(canvas, cluster, { chosen, speed }) {
-  const { pen } = blank(canvas);
+function drawRing(canvas, cluster, { chosen, speed, scene }) {
+  const { pen, width } = blank(canvas);
   const count = cluster.hosts.length, { radius, dot, point } = ringOf(canvas, count);
   drawFlights(pen, cluster, point, speed);
   const voters = cluster.opinions(chosen).filter(opinion => opinion.votes);
@@ -126,20 +126,27 @@ function drawRing(canvas, cluster, { chosen, speed }) {
   }
   pen.textBaseline = "middle";
   pen.font = "12px system-ui, sans-serif";
+  // The numbers go inside the ring if the longest label does not fit beside it.
+  const isSmall = radius < 130;
+  const outside = radius + dot * 1.3 + 9, inside = radius - dot * 1.3 - 14;
+  const isInside = isSmall || outside + pen.measureText(`${count} deaf`).width > width / 2;
   cluster.hosts.forEach((host, number) => {
     drawNode(pen, point(number), dot, host, Math.max(1, cluster.running.length - 1), number === chosen);
-    if (radius < 130 || number !== chosen && (count > 24 || radius < 150)) return;
+    const isNamed = number === chosen || number === cluster.deaf || scene.named.includes(number);
+    const isCrowded = isSmall || count > 24;
+    if (isCrowded && !isNamed) return;
     pen.fillStyle = number === chosen ? paint.text : paint.faint;
-    const [x, y] = point(number, radius + dot * 1.3 + 9), side = Math.cos(2 * Math.PI * number / count - Math.PI / 2);
+    const [x, y] = point(number, isInside ? inside : outside);
+    const side = (isInside ? -1 : 1) * Math.cos(2 * Math.PI * number / count - Math.PI / 2);
     pen.textAlign = side > 0.3 ? "left" : side < -0.3 ? "right" : "center";
-    pen.fillText(number === cluster.deaf ? "deaf" : number + 1, x, y);
+    pen.fillText(number === cluster.deaf ? `${number + 1} deaf` : number + 1, x, y);
   });
 }
 
 // Curves of what was sampled, each `{ colour, read }`, over the last seconds. `marks` are heights with a name.
 function drawCurves(canvas, samples, curves, top, marks) {
   const { pen, width, height } = blank(canvas);
-  const ends = samples.at(-1)?.time ?? 0, left = 30;
+  const ends = samples.at(-1)?.time ?? 0, left = 38;
   const at = (time, value) => [
     left + (width - left - 4) * (1 - (ends - time) / WINDOW),
     height - 6 - (height - 14) * Math.min(1, value / top),

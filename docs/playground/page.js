@@ -4,15 +4,16 @@
 const at = id => document.getElementById(id);
 // How long the nodes find one another, unless a scene says more. That passes as fast as it can.
 const FORMS = 10000;
+const COMPACT = new Intl.NumberFormat("en", { notation: "compact" });
 const FREE = {
-  name: "Free play", nodes: 24, ways: [3], seed: 1, speed: 1, chosen: 0, steps: [],
+  name: "Free play", nodes: 24, ways: [3], seed: 1, speed: 1, chosen: 0, named: [], steps: [],
   text: "Select a node with a click or the arrow keys and apply a fault, or degrade the network.",
 };
 
 const state = {
   module: null, scene: null, clusters: [], canvases: [], due: [], samples: [],
   time: 0, formed: FORMS, speed: 1, stopped: matchMedia("(prefers-reduced-motion: reduce)").matches,
-  chosen: 0, next: 0, drawn: 0,
+  chosen: 0, drawn: 0,
   // How many frames were drawn.
   frames: 0,
 };
@@ -25,21 +26,37 @@ function say(text, kind = "") {
 function play(scene) {
   const { seed, nodes, ways, chosen, speed, steps, ends, forms = FORMS } = scene;
   const clusters = ways.map(way => new Cluster(state.module, { seed, nodes, way }));
-  const due = steps.map(([after, text, act]) => [forms + after, () => {
-    say(text);
-    clusters.forEach(act);
-  }]);
+  const due = steps.map(([after, text, act]) => [forms + after, () => perform(text, act)]);
   if (ends) due.push([forms + ends, judge]);
-  Object.assign(state, { scene, clusters, due, chosen, speed, samples: [], time: 0, formed: forms, next: 0 });
+  Object.assign(state, { scene, clusters, due, chosen, speed, samples: [], time: 0, formed: forms });
   at("rings").className = ways.length > 1 ? "several" : "";
   at("rings").replaceChildren(...clusters.map(figure));
   state.canvases = [...at("rings").querySelectorAll("canvas")];
+  at("key").replaceChildren(...ways.map(keyEntry));
+  at("key").hidden = ways.length === 1;
   at("title").textContent = scene.name;
   at("text").textContent = scene.text;
   for (const button of at("scenes").children) button.toggleAttribute("aria-current", button.textContent.endsWith(scene.name));
   Object.entries({ seed, nodes, speed, way: ways.join("") }).forEach(([id, value]) => { at(id).value = value; });
   at("loss").value = 0;
   say("The cluster is forming…");
+}
+
+// The rest of a scene depends on each step, so a step that cannot take place ends it.
+function perform(text, act) {
+  if (state.clusters.map(act).every(Boolean)) {
+    say(text);
+  } else {
+    state.due = [];
+    say("The scene has ended, because your changes prevent its next step. Replay it without intervening.", "fails");
+  }
+}
+
+function keyEntry(way) {
+  const entry = document.createElement("li"), line = document.createElement("i");
+  line.style.setProperty("--tone", `var(--value-${way + 1})`);
+  entry.append(line, WAYS[way]);
+  return entry;
 }
 
 function figure(cluster) {
@@ -122,8 +139,36 @@ function captionOf(cluster) {
   const { latest, running } = cluster;
   if (!latest) return "No writes yet";
   const what = latest.value ? `have “${COLOURS[latest.value]}”` : "have nothing";
+  const count = `${latest.known} of ${running.length} ${what}`;
+  // Its holders were killed, or a concurrent write has won: there is no spread to measure.
+  if (!latest.known) return count;
   const [rounds, kilobytes] = [(latest.took / INTERVAL).toFixed(1), Math.round(latest.bytes / 1000)];
-  return `${latest.known} of ${running.length} ${what} · ${rounds} rounds · ${kilobytes} kB`;
+  return `${count} · ${rounds} rounds · ${kilobytes} kB`;
+}
+
+// The first unused colour after the one last written, or `undefined` if all are in use.
+function nextColour() {
+  const count = COLOURS.length - 1;
+  const colours = Array.from({ length: count }, (_, step) => (state.clusters[0].colour + step) % count + 1);
+  return colours.find(colour => state.clusters.every(cluster => cluster.isUnused(colour)));
+}
+
+// The reason for each button that cannot be used now, by its id.
+function refusals() {
+  const { clusters, chosen } = state, [cluster] = clusters, { process } = cluster.hosts[chosen];
+  const reasons = {};
+  if (process === OFF) {
+    reasons.pause = reasons.write = reasons.delete = "A killed node cannot pause, write or delete.";
+  } else if (process === PAUSED) {
+    reasons.write = reasons.delete = "A paused node cannot write or delete.";
+  } else {
+    if (!nextColour()) reasons.write = "All colours are in use.";
+    if (!clusters.every(cluster => cluster.canWrite(chosen, 0))) {
+      reasons.delete = clusters.length > 1 ? "To delete, it needs a value in every cluster." : "It has nothing to delete.";
+    }
+  }
+  if (!cluster.canDeafen(chosen)) reasons.deafen = `To block its input, first unblock node ${cluster.deaf + 1}.`;
+  return reasons;
 }
 
 function describe() {
@@ -135,10 +180,13 @@ function describe() {
   setText(at("about"), `It has ${host.value ? `“${COLOURS[host.value]}”` : "nothing"} · ${against}`);
   setText(at("kill"), host.process === OFF ? "Start" : "Kill");
   setText(at("pause"), host.process === PAUSED ? "Resume" : "Pause");
-  at("pause").disabled = at("write").disabled = at("delete").disabled = host.process === OFF;
+  const reasons = refusals();
+  for (const id of Object.keys(ACTIONS)) at(id).disabled = id in reasons;
+  setText(at("refusals"), [...new Set(Object.values(reasons))].join(" "));
   setText(at("deafen"), cluster.deaf === state.chosen ? "Unblock input" : "Block input");
   setText(at("split"), cluster.part ? "Heal" : "Partition");
-  setText(at("stop"), state.stopped ? "Resume" : "Stop");
+  setText(at("stop"), state.stopped ? "Start time" : "Stop time");
+  setText(at("stopped"), state.stopped ? "Time is stopped. Choose a scene, or press “Start time”." : "");
   setText(at("phi-title"), `Phi of node ${state.chosen + 1}, as seen by its neighbours`);
   setText(at("clock"), `${Math.max(0, (state.time - state.formed) / 1000).toFixed(1)} s`);
   setText(at("lost"), `${at("loss").value} %`);
@@ -155,7 +203,7 @@ function draw() {
   drawCurves(at("knows"), samples, ofEach(sample => sample.known), 100, [[0, "0"], [50, "50"], [100, "100"]]);
   const most = Math.max(500, ...samples.flatMap(sample => sample.rate));
   const step = 10 ** Math.floor(Math.log10(most));
-  drawCurves(at("bytes"), samples, ofEach(sample => sample.rate), most, [[0, "0"], [step, String(step)]]);
+  drawCurves(at("bytes"), samples, ofEach(sample => sample.rate), most, [[0, "0"], [step, COMPACT.format(step)]]);
 }
 
 function frame(now) {
@@ -173,11 +221,11 @@ function frame(now) {
 // What the reader does happens to all clusters.
 const each = act => () => state.clusters.forEach(cluster => act(cluster, state.chosen, cluster.hosts[state.chosen].process));
 const ACTIONS = {
-  kill: each((cluster, node, process) => process === OFF ? cluster.calls.start(node) : cluster.calls.kill(node)),
-  pause: each((cluster, node, process) => process === PAUSED ? cluster.calls.start(node) : cluster.calls.pause(node)),
+  kill: each((cluster, node, process) => cluster.setProcess(node, process === OFF ? RUNNING : OFF)),
+  pause: each((cluster, node, process) => cluster.setProcess(node, process === PAUSED ? RUNNING : PAUSED)),
   write: () => {
-    state.next = state.next % (COLOURS.length - 1) + 1;
-    each((cluster, node) => cluster.write(node, state.next))();
+    const colour = nextColour();
+    if (colour) each((cluster, node) => cluster.write(node, colour))();
   },
   delete: each((cluster, node) => cluster.write(node, 0)),
   deafen: each((cluster, node) => cluster.deafen(cluster.deaf === node ? null : node)),
@@ -189,8 +237,16 @@ const ACTIONS = {
 async function begin() {
   // In the book the page has a heading already.
   at("head").hidden = parent !== window;
+  // A checkout has the manual only as Markdown.
+  const isCheckout = location.protocol === "file:" && location.pathname.endsWith("/docs/playground/index.html");
+  if (isCheckout) at("manual").href = "../concepts.md";
   state.module = await compiled();
-  for (const [id, act] of Object.entries(ACTIONS)) at(id).addEventListener("click", act);
+  for (const [id, act] of Object.entries(ACTIONS)) {
+    at(id).addEventListener("click", () => {
+      act();
+      describe();
+    });
+  }
   at("loss").addEventListener("input", () => each(cluster => cluster.calls.lose(at("loss").value / 100))());
   at("speed").addEventListener("change", () => { state.speed = Number(at("speed").value); });
   for (const id of ["nodes", "way", "seed"]) {
@@ -201,7 +257,10 @@ async function begin() {
   [...SCENES, FREE].forEach((scene, number) => {
     const button = document.createElement("button");
     button.textContent = scene === FREE ? scene.name : `${number + 1}. ${scene.name}`;
-    button.addEventListener("click", () => play(scene));
+    button.addEventListener("click", () => {
+      state.stopped = false;
+      play(scene);
+    });
     at("scenes").append(button);
   });
   play(SCENES[0]);

@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
+use serde_json::json;
+
 use crate::browser::Browser;
 
 /// Opens the page from a `file://` URL, as a reader may do.
@@ -42,4 +44,181 @@ fn each_scene_has_its_declared_outcome_and_a_hundred_nodes_render_smoothly() {
     println!("100 nodes: {rate:.0} frames a second, each of {each:?} of processor time");
     assert!(each < Duration::from_secs(1) / 60, "{each:?} for a frame");
     assert!(browser.console().is_empty(), "{:?}", browser.console());
+}
+
+/// The reader's actions. Each lets the page draw a frame, and only `wait` advances virtual time.
+const READER: &str = "
+    const redraw = () => { describe(); draw(); };
+    const press = (...ids) => ids.forEach(id => { at(id).click(); redraw(); });
+    const select = node => { choose(node - 1); redraw(); };
+    const wait = time => { pass(time); redraw(); };
+    const start = scene => {
+        state.stopped = true;
+        play(scene);
+        while (state.time < state.formed) form();
+        wait(20);
+    };
+    const caption = () => document.querySelector('figcaption').textContent;
+    // The texts that a frame draws on a canvas, and whether each lies within its width.
+    const labels = canvas => {
+        const pen = canvas.getContext('2d'), drawn = [];
+        pen.fillText = (text, x) => {
+            const box = pen.measureText(text);
+            const fits = x >= box.actualBoundingBoxLeft
+                && x + box.actualBoundingBoxRight <= canvas.clientWidth;
+            drawn.push({ text: String(text), fits });
+        };
+        draw();
+        delete pen.fillText;
+        return drawn;
+    };
+";
+
+/// Opens the page with the functions of [`READER`], forms a cluster and stops its time.
+fn open_stopped(scene: &str) -> Browser {
+    let mut browser = open();
+    browser.wait_for("state.clusters.length > 0");
+    act(&mut browser, &format!("{READER} start({scene})"));
+    browser
+}
+
+#[track_caller]
+fn act(browser: &mut Browser, script: &str) {
+    let result = browser.order("Runtime.evaluate", json!({ "expression": script }));
+    assert!(result["exceptionDetails"].is_null(), "{script}: {result}");
+}
+
+#[track_caller]
+fn assert_shows(browser: &mut Browser, id: &str, expected: &str) {
+    let shown = browser.evaluate(&format!("at('{id}').innerText"));
+    let text = shown.as_str().unwrap_or_default();
+    assert!(text.contains(expected), "{expected:?} is not in {shown}");
+}
+
+#[test]
+#[ignore = "requires chromium, playground"]
+fn only_writes_and_deletes_that_a_node_made_are_counted() {
+    let mut browser = open_stopped("FREE");
+    act(&mut browser, "press('pause'); wait(100)");
+    act(&mut browser, "press('write', 'pause'); wait(1000)");
+    assert_eq!(browser.evaluate("caption()"), "No writes yet");
+    act(&mut browser, "press('delete')");
+    assert_eq!(browser.evaluate("caption()"), "No writes yet");
+    assert_shows(&mut browser, "controls", "It has nothing to delete.");
+
+    act(&mut browser, "press('write'); wait(3000)");
+    assert_shows(&mut browser, "rings", "24 of 24 have “blue”");
+    // A fault applies at once, although time is stopped.
+    act(&mut browser, "press('pause', 'delete', 'write')");
+    assert_shows(&mut browser, "rings", "24 of 24 have “blue”");
+    assert_shows(&mut browser, "controls", "A paused node cannot write");
+    assert_eq!(browser.evaluate("at('delete').disabled"), true);
+    act(&mut browser, "press('pause', 'delete'); wait(3000)");
+    assert_shows(&mut browser, "rings", "24 of 24 have nothing");
+}
+
+#[test]
+#[ignore = "requires chromium, playground"]
+fn a_write_that_died_with_its_node_is_not_timed() {
+    let mut browser = open_stopped("{ ...FREE, ways: [1] }");
+    act(&mut browser, "press('write', 'kill'); wait(1000)");
+    assert_eq!(browser.evaluate("caption()"), "0 of 23 have “blue”");
+}
+
+#[test]
+#[ignore = "requires chromium, playground"]
+fn a_write_takes_a_colour_that_no_node_has() {
+    let mut browser = open_stopped("SCENES[0]");
+    act(&mut browser, "wait(1000); press('write')");
+    assert_shows(&mut browser, "rings", "1 of 24 have “orange”");
+
+    // Node 1 keeps blue while the colours come round again.
+    act(&mut browser, "start(FREE); press('write'); select(2)");
+    act(
+        &mut browser,
+        "for (const _ of COLOURS.slice(1)) press('write')",
+    );
+    assert_shows(&mut browser, "rings", "1 of 24 have “orange”");
+    for node in 3..=5 {
+        act(&mut browser, &format!("select({node}); press('write')"));
+    }
+    assert_shows(&mut browser, "controls", "All colours are in use.");
+}
+
+#[test]
+#[ignore = "requires chromium, playground"]
+fn a_scene_does_not_announce_a_step_that_the_reader_prevented() {
+    let mut browser = open_stopped("SCENES[0]");
+    act(&mut browser, "press('pause'); wait(600)");
+    assert_shows(&mut browser, "now", "prevent its next step");
+    assert_eq!(browser.evaluate("caption()"), "No writes yet");
+
+    // A killed node neither pauses nor resumes.
+    act(&mut browser, "start(SCENES[1]); press('kill'); wait(3000)");
+    assert_shows(&mut browser, "now", "prevent its next step");
+    assert_shows(&mut browser, "kill", "Start");
+}
+
+#[test]
+#[ignore = "requires chromium, playground"]
+fn stopped_time_is_announced_and_choosing_a_scene_starts_it() {
+    let mut browser = open();
+    browser.wait_for("state.clusters.length > 0");
+    let features = json!([{ "name": "prefers-reduced-motion", "value": "reduce" }]);
+    browser.order(
+        "Emulation.setEmulatedMedia",
+        json!({ "features": features }),
+    );
+    browser.order("Page.reload", json!({}));
+    browser.wait_for("state.stopped && state.time === state.formed");
+    assert_shows(&mut browser, "story", "Time is stopped.");
+
+    act(&mut browser, "at('scenes').children[4].click()");
+    browser.wait_for("at('now').textContent === 'Node 6 stops receiving.'");
+    assert_eq!(browser.evaluate("at('stopped').textContent"), "");
+}
+
+#[test]
+#[ignore = "requires chromium, playground"]
+fn blocking_a_second_node_is_visibly_refused() {
+    let mut browser = open_stopped("FREE");
+    act(&mut browser, "press('deafen'); select(2); press('deafen')");
+    assert_eq!(browser.evaluate("state.clusters[0].deaf"), 0);
+    assert_shows(&mut browser, "controls", "first unblock node 1");
+    let is_dimmed = browser.evaluate("getComputedStyle(at('deafen')).opacity < 1");
+    assert_eq!(is_dimmed, true);
+
+    act(&mut browser, "select(1); press('deafen')");
+    act(&mut browser, "select(2); press('deafen')");
+    assert_eq!(browser.evaluate("state.clusters[0].deaf"), 1);
+}
+
+#[test]
+#[ignore = "requires chromium, playground"]
+fn a_phone_shows_the_named_nodes_the_key_and_the_axes() {
+    let mut browser = open_stopped("SCENES[0]");
+    let phone = json!({ "width": 390, "height": 844, "deviceScaleFactor": 1, "mobile": true });
+    browser.order("Emulation.setDeviceMetricsOverride", phone);
+    assert_shows(&mut browser, "charts", "push\npull\npush-pull\neager push");
+    act(&mut browser, "state.samples[0].rate[0] = 250000");
+    let axis = browser.evaluate("labels(at('bytes')).filter(label => label.fits).length");
+    assert_eq!(axis, 2);
+
+    let unnumbered = r"SCENES.flatMap(scene => {
+        play(scene);
+        select(12);
+        const drawn = labels(state.canvases[0]).filter(label => label.fits);
+        const named = scene.steps.flatMap(([, text]) => text.match(/[1-9]\d*/g) ?? []);
+        return named.filter(number => !drawn.some(label => label.text === number));
+    }).join()";
+    assert_eq!(browser.evaluate(unnumbered), "");
+}
+
+#[test]
+#[ignore = "requires chromium, playground"]
+fn the_link_to_the_manual_works_in_a_checkout() {
+    let mut browser = open();
+    browser.wait_for("state.clusters.length > 0");
+    let link = browser.evaluate("decodeURIComponent(document.querySelector('#head a').pathname)");
+    assert!(Path::new(link.as_str().unwrap()).is_file(), "{link}");
 }
