@@ -375,7 +375,7 @@ groups:
           description: "Allow UDP to the peers in gossip status, or use --transport tcp on all nodes."
 
       - alert: GossipStateNearLimit
-        expr: gossip_member_state_max_bytes / gossip_member_state_limit_bytes > 0.8
+        expr: gossip_attributes_max_bytes / gossip_attributes_limit_bytes > 0.8
         for: 5m
         labels: { severity: warning }
         annotations:

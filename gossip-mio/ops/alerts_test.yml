@@ -436,8 +436,8 @@ tests:
       - { series: 'gossip_kernel_receive_drops_total{job="g", instance="b"}', values: "0x10 900x70" }
       - { series: 'gossip_fallback_peers{job="g", instance="a"}', values: "2x80" }
       - { series: 'gossip_fallback_peers{job="g", instance="b"}', values: "1x20 0x60" }
-      - { series: 'gossip_member_state_max_bytes{job="g", instance="a"}', values: "9216x80" }
-      - { series: 'gossip_member_state_limit_bytes{job="g", instance="a"}', values: "10240x80" }
+      - { series: 'gossip_attributes_max_bytes{job="g", instance="a"}', values: "9216x80" }
+      - { series: 'gossip_attributes_limit_bytes{job="g", instance="a"}', values: "10240x80" }
       - { series: 'gossip_map_bytes{job="g", instance="a"}', values: "85x20" }
       - { series: 'gossip_map_limit_bytes{job="g", instance="a"}', values: "100x20" }
       - { series: 'gossip_sent_bytes_total{job="g", instance="a", plane="liveness"}', values: "0+15000000x80" }

@@ -103,7 +103,7 @@ impl Host {
                 gauge("gossip_unreachable_nodes", "Members that are down or suspected.", count(survey.unreachable)),
                 gauge("gossip_neighbours", "Members whose heartbeats this node monitors.", count(survey.neighbours)),
                 gauge("gossip_phi_max", "Highest phi among neighbours that are not down.", survey.phi_max),
-                gauge("gossip_member_state_max_bytes", "Size of the largest set of attributes of one member.", count(survey.state_max)),
+                gauge("gossip_attributes_max_bytes", "Size of the largest set of attributes of one member.", count(survey.state_max)),
             ];
             let samples = node.metrics().samples();
             (standing.into_iter().chain(own), samples)
@@ -118,7 +118,7 @@ impl Host {
             gauge("gossip_interval_seconds", "Configured time between gossip rounds (interval).", settings.interval.as_secs_f64()),
             gauge("gossip_members_expected", "Members required before this node completes its join (expect).", settings.expect.into()),
             gauge("gossip_map_limit_bytes", "Size limit of the shared map (max_map).", settings.max_map.into()),
-            gauge("gossip_member_state_limit_bytes", "Size limit of one member's attributes (max_state).", settings.max_state.into()),
+            gauge("gossip_attributes_limit_bytes", "Size limit of one member's attributes (max_state).", settings.max_state.into()),
             gauge("gossip_seeds_unresolved", "Seeds whose host names do not resolve.", count(faults.unresolved.len())),
             gauge("gossip_unsettled_seconds", "Time for which this node's member table has matched no peer's; 0 while it matches or the node is alone.", unsettled.as_secs_f64()),
             truth("gossip_store_failing", "1 while the store cannot be written to disk.", faults.store.is_some()),
