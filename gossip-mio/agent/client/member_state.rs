@@ -10,13 +10,13 @@ use super::link::{Link, Received, encoded};
 use super::listing::{LongArray, LongTable};
 use super::map::{ttl, warn_if_unsynced};
 use super::options::{ClientOptions, SyncOptions};
-use super::print::{count, screen};
+use super::print::screen;
 use super::write::{Batch, Write};
 use crate::api::cluster;
 use crate::api::data::{ChangeKind, OwnerState, WatchLine};
 use crate::base::entry;
 use crate::base::failure::Failure;
-use crate::output::printable::{plain, plain_bytes};
+use crate::output::printable::{count, plain, plain_bytes};
 use crate::output::report::{print_diagnostic, print_stderr};
 use crate::output::table::head;
 

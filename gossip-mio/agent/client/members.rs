@@ -8,7 +8,7 @@ use gossip_mio::gossip_core::{Heartbeats, Key, MemberSnapshot, Status, Value};
 use serde::Deserialize;
 
 use super::link::{Link, encoded};
-use super::print::{count, show, tone_of};
+use super::print::{show, tone_of};
 use super::rtt::format_estimate;
 use super::summary::{Summary, age, lasting, list, usage_tone};
 use crate::api::admin::{Reach, ReachRequest};
@@ -17,7 +17,7 @@ use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::client::options::ClientOptions;
 use crate::control::filter::{MemberFilter, STATUS_FILTERS};
-use crate::output::printable::{plain, plain_bytes};
+use crate::output::printable::{count, plain, plain_bytes};
 use crate::output::report::Tone::{Doubt, Plain};
 use crate::output::report::print_diagnostic;
 use crate::output::table::Cell;

@@ -14,11 +14,6 @@ use crate::platform::system;
 /// The refresh interval of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A number with its noun, such as "1 key" or "2 keys".
-pub(super) fn count(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
-}
-
 /// The colour of a member status.
 pub(super) fn tone_of(status: &str) -> Tone {
     match status {

@@ -6,9 +6,9 @@ use clap::Args;
 
 use super::keys::listed;
 use super::options::ClientOptions;
-use super::print::count;
 use crate::api::admin::{ClusterKeyChange, ClusterKeysChanged, KeyOperation};
 use crate::base::failure::Failure;
+use crate::output::printable::count;
 use crate::output::report::print_diagnostic;
 use crate::storage::keys;
 

@@ -8,7 +8,6 @@ use clap::Args;
 use super::input;
 use super::link::{Link, Received, Stream, encoded, next_as, refused};
 use super::options::{AgentSelector, ClientOptions, SyncOptions};
-use super::print::count;
 use super::progress::Progress;
 use crate::api::cluster::Status;
 use crate::api::data::{ImportLine, ImportProgress, ImportResult};
@@ -17,6 +16,7 @@ use crate::base::failure::Failure;
 use crate::base::record_set::{MapSize, ReadError, RecordSet};
 use crate::base::records::{INCOMPLETE_MARKER, IfCut, RecordLine};
 use crate::http::message;
+use crate::output::printable::count;
 use crate::output::report::print_diagnostic;
 
 /// Write the shared map to standard output as JSON Lines

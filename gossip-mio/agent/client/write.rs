@@ -10,11 +10,11 @@ use gossip_mio::gossip_core::{AtomicBatch, Command, Key, MAX_BATCH_BYTES, Policy
 use super::input::read_value;
 use super::link::Link;
 use super::options::{ClientOptions, SyncOptions};
-use super::print::count;
 use crate::api::Empty;
 use crate::api::data::{DeletePrefix, Deletion};
 use crate::base::failure::Failure;
 use crate::base::{entry, parse};
+use crate::output::printable::count;
 use crate::output::report::print_diagnostic;
 
 /// The keys and values of a write.

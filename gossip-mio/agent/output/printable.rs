@@ -14,6 +14,11 @@ use crate::base::invisible::is_invisible;
 /// The number of bytes that are shown of a large value.
 const PREVIEW_BYTES: usize = 48;
 
+/// A number with its noun, such as "1 key" or "2 keys".
+pub(crate) fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
 /// A value as escaped text. Of a value over `MAX_VALUE` bytes, only the beginning and the size are
 /// shown.
 pub(crate) fn readable(value: &Value) -> String {

@@ -174,6 +174,8 @@ fn running_in(directories: &[PathBuf]) -> Vec<(String, PathBuf)> {
         .filter(|(_, path)| control::connect(path).is_ok())
         .collect();
     found.sort();
+    // Two of the directories can be the same, as with `XDG_RUNTIME_DIR=/run`.
+    found.dedup_by_key(|(_, path)| fs::canonicalize(&path).unwrap_or_else(|_| path.clone()));
     found
 }
 
@@ -227,5 +229,14 @@ mod tests {
         drop(running);
         fs::remove_dir_all(&directory).unwrap();
         assert_eq!(names, ["a/1", "b"]);
+    }
+
+    #[test]
+    fn an_agent_is_found_once_if_its_directory_has_two_names() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir(directory.path().join("inner")).unwrap();
+        let _running = Listener::bind(&directory.path().join(file_of("a")), None).unwrap();
+        let names = ["", "inner/.."].map(|name| directory.path().join(name));
+        assert!(find_only(&names).is_ok());
     }
 }

@@ -20,6 +20,7 @@ use crate::base::export_marks::ExportWriter;
 use crate::base::failure::Failure;
 use crate::base::invisible::EscapingWriter;
 use crate::base::records::{INCOMPLETE_MARKER, export_lines};
+use crate::output::printable::count;
 use crate::output::report::{Format, Output, Report, print_diagnostic};
 use crate::platform::system;
 
@@ -313,8 +314,10 @@ fn check(file: &Path, format: Format) -> Result<String, Failure> {
         "closed"
     };
     Ok(format!(
-        "sound: node {name} of cluster {cluster:?}, {attributes} attributes, {keys} keys of the \
-         shared map\njournal: {journal}"
+        "sound: node {name} of cluster {cluster:?}, {}, {} of the shared map\n\
+         journal: {journal}",
+        count(attributes, "attribute"),
+        count(keys, "key"),
     ))
 }
 

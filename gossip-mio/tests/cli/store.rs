@@ -302,7 +302,7 @@ fn store_commands_work_only_while_the_agent_is_stopped() {
     drop(agent);
     let sound = stdout(&output(&["store", "check", file]));
     assert!(
-        sound.contains("node n10 of cluster") && sound.contains(" 1 keys"),
+        sound.contains("node n10 of cluster") && sound.contains(" 1 key of"),
         "{sound}"
     );
     let dump: Value = serde_json::from_str(&stdout(&output(&["store", "dump", file]))).unwrap();
