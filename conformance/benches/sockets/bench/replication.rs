@@ -39,12 +39,6 @@ pub(crate) const READS: Trial = Trial {
     is_concurrent: false,
 };
 
-pub(crate) const LOOKUPS: Trial = Trial {
-    name: "lookups",
-    run: |bench, side, _, _| lookups(bench, side),
-    is_concurrent: false,
-};
-
 pub(crate) const BUSY: Trial = Trial {
     name: "busy",
     run: |bench, side, _, _| busy(bench, side),
@@ -192,21 +186,6 @@ fn reads(bench: &Bench, side: Side) -> Outcome<Figures> {
         ("reads_1", millions_per_second(1)?),
         ("reads_2", millions_per_second(2)?),
     ])
-}
-
-fn lookups(bench: &Bench, side: Side) -> Outcome<Figures> {
-    let mut figures = Vec::new();
-    for (keys, names) in [
-        (10_000, ["get_10k", "table_10k"]),
-        (300_000, ["get_300k", "table_300k"]),
-    ] {
-        let node = Cluster::start(bench, side, Variant::Plain, 0)?.writer;
-        let times = node.ask(&format!("lookups {keys} {}", READ_TIME.as_millis()))?;
-        for (name, nanos) in names.into_iter().zip(times.split(' ')) {
-            figures.push((name, nanos.parse()?));
-        }
-    }
-    Ok(figures)
 }
 
 struct Latency {

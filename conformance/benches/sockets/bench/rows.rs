@@ -10,7 +10,7 @@ use clap::ValueEnum;
 use crate::agents::AGENTS;
 use crate::api::API;
 use crate::api_cpu::API_CPU;
-use crate::replication::{BUSY, CATCH_UP, CPU, LOOKUPS, MAX_RATE, READS};
+use crate::replication::{BUSY, CATCH_UP, CPU, MAX_RATE, READS};
 use crate::trial::Side::{self, Baseline, LowTraffic, Redis, RedisTls, Serf, Tcp, Udp};
 use crate::trial::{Results, Trial};
 use crate::variant::Variant::{self, Encrypted, Events, Plain, Stored, Writers};
@@ -28,8 +28,6 @@ pub(crate) enum Row {
     Tcp,
     /// Reads from two threads, beside one
     Reads,
-    /// The time of `Node::get`, beside a `HashMap`
-    Lookups,
     /// Latency and delivered rate while other processes keep every core busy
     Busy,
     /// Latency, crash detection and idle cost of agents, beside Serf
@@ -171,36 +169,6 @@ pub(crate) const LINES: &[Line] = &[
         &READS,
         "reads_2",
         "Reads from two threads (million/s)",
-    )
-    .beside(&[(Baseline, "")]),
-    line(
-        Row::Lookups,
-        &LOOKUPS,
-        "get_10k",
-        "`Node::get`, 10,000 keys, beside a `HashMap` (ns)",
-    )
-    .peer_figure("table_10k")
-    .beside(&[(Udp, "≤ 2.5")]),
-    line(
-        Row::Lookups,
-        &LOOKUPS,
-        "get_10k",
-        "`Node::get`, 10,000 keys (ns)",
-    )
-    .beside(&[(Baseline, "")]),
-    line(
-        Row::Lookups,
-        &LOOKUPS,
-        "get_300k",
-        "`Node::get`, 300,000 keys, beside a `HashMap` (ns)",
-    )
-    .peer_figure("table_300k")
-    .beside(&[(Udp, "≤ 2.5")]),
-    line(
-        Row::Lookups,
-        &LOOKUPS,
-        "get_300k",
-        "`Node::get`, 300,000 keys (ns)",
     )
     .beside(&[(Baseline, "")]),
     line(

@@ -15,7 +15,6 @@
 
 #![allow(unexpected_cfgs, reason = "the benchmark sets `baseline`")]
 
-mod lookups;
 mod node;
 mod redis;
 #[cfg(unix)]

@@ -9,7 +9,6 @@
 //! | `observe` | Starts recording the latency of each write that arrives |
 //! | `latencies FROM TO STEP` | Those of the writes with these numbers, in µs, or `-` if unseen |
 //! | `read THREADS MILLIS` | The number of reads completed in that time |
-//! | `lookups KEYS MILLIS` | Writes keys; then the ns per read of the node and of a `HashMap` |
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::hint::black_box;
@@ -21,7 +20,7 @@ use gossip_mio::gossip_core::{Command, Event, Key, SecretKey, Value};
 use gossip_mio::{Config, Events, Handle, Store, restore, spawn};
 
 use crate::workload::{self, Sink};
-use crate::{Outcome, lookups, serve};
+use crate::{Outcome, serve};
 
 /// The time between commits, as with Redis's `appendfsync everysec`.
 const STORE_PACE: Duration = Duration::from_secs(1);
@@ -95,10 +94,6 @@ pub(crate) fn run(
             }
             ("read", &[threads, millis]) => {
                 read(&handle, threads, Duration::from_millis(millis))?.to_string()
-            }
-            ("lookups", &[keys, millis]) => {
-                let [node, table] = lookups::compare(&handle, keys, Duration::from_millis(millis))?;
-                format!("{node} {table}")
             }
             _ => workload::run(&mut sink, command, numbers)?,
         })

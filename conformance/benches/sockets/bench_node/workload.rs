@@ -50,7 +50,7 @@ pub(crate) fn run(sink: &mut impl Sink, command: &str, numbers: &[u64]) -> Outco
 }
 
 /// A pseudorandom function, so that every side and every run gets the same writes.
-pub(crate) fn scramble(number: u64) -> u64 {
+fn scramble(number: u64) -> u64 {
     let product = number.wrapping_add(1).wrapping_mul(GOLDEN_RATIO);
     (product ^ (product >> 32)).wrapping_mul(GOLDEN_RATIO) >> 32
 }
