@@ -3,6 +3,7 @@
 #   kubectl create secret generic gossip-keys --from-file=keys
 #   kubectl create configmap gossip --from-literal=cluster=NAME
 #   kubectl apply --server-side --force-conflicts -f kubernetes.yaml
+#   kubectl rollout status statefulset/gossip
 #   kubectl exec gossip-0 -- /gossip members
 #
 # Do not apply this over a running StatefulSet that has no volume claim or no key. Follow the steps

@@ -185,7 +185,7 @@ pub struct Config {
     /// Without encryption, names and source addresses can be spoofed. The list then stops only
     /// misconfigured nodes and hosts that cannot spoof a member's address.
     pub admit: Admission,
-    /// The time between gossip rounds, and between heartbeats. A crash is detected in about three
+    /// The time between gossip rounds, and between heartbeats. A crash is detected in about five
     /// intervals. Must match on all nodes. Range 10 ms to 1 min, recommended 1 s to 3 s. Default 1
     /// s.
     pub interval: Duration,

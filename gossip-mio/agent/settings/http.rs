@@ -25,8 +25,8 @@ pub(crate) struct Http {
     #[serde(deserialize_with = "plain")]
     listen: Option<SocketAddr>,
 
-    /// Allow the HTTP address to be reachable from other hosts, which can then read all of the
-    /// agent's data
+    /// Allow the HTTP address to be reachable from other hosts. Without a token, they can read
+    /// members, attributes and metrics
     #[arg(long = "http-public", env = "GOSSIP_HTTP_PUBLIC", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
     #[serde(deserialize_with = "plain")]
     public: Option<bool>,
