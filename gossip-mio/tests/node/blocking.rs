@@ -1,6 +1,7 @@
 //! The blocking handle and its events. `nonblocking.rs` runs the tests that both adapters share.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
+mod calls;
 mod streams;
 
 use std::net::UdpSocket;
