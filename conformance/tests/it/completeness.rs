@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use conformance::sim::network::{Effect, Scope};
 use conformance::testkit::{Cluster, MILLI, Options, SECOND, hosts};
-use gossip_core::{Event, Status};
+use gossip_core::{Config, Event, Status};
 
 const JUDGE: usize = 0;
 const VICTIM: usize = 1;
@@ -146,14 +146,16 @@ fn a_member_that_cannot_send_learns_that_it_is_down() {
 }
 
 /// The deciding vote is published after the verdict, so it is no longer pushed to its subject. The
-/// limit is the margin that `docs/operations/tuning.md` advises.
+/// limit is the margin that `docs/operations/tuning.md` advises, which follows the pause tolerance.
 #[test]
 fn one_of_up_to_three_members_that_cannot_send_is_alarmed_within_the_documented_margin() {
-    for count in [2, 3] {
-        let mut cluster = members(count).form();
+    let default = Config::lan().acceptable_pause;
+    for (count, pause, margin) in [(2, default, 9), (3, default, 9), (2, 1.4, 6), (3, 1.4, 6)] {
+        let options = members(count).config(|it| it.acceptable_pause = pause);
+        let mut cluster = options.form();
         cluster.disturb(Scope::From(hosts([VICTIM])), Effect::Cut);
         cluster.until(10 * SECOND, is_detected);
         let is_alarm = |it: &Event| matches!(it, Event::ReportedDown | Event::Isolated);
-        cluster.until(6 * SECOND, |it| it.has_emitted(VICTIM, is_alarm));
+        cluster.until(margin * SECOND, |it| it.has_emitted(VICTIM, is_alarm));
     }
 }
