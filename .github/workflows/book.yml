@@ -18,7 +18,7 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/rust
-      - run: cargo install --locked mdbook@0.5.2
+      - run: cargo install --locked mdbook@0.5.4
       # The script succeeds without building if it cannot install the WebAssembly target.
       - run: conformance/playground/build && test -s docs/playground/module.js
       - run: mdbook build docs

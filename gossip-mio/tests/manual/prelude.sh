@@ -68,7 +68,8 @@ built_libraries() (
   unset CARGO_MANIFEST_DIR "${!CARGO_PKG_@}"
   build=(env cargo test --workspace --all-features)
   [[ $BUILD_CACHE != */optimised/tmp ]] || build=(.ci/long --)
-  "${build[@]}" --test manual --no-run --message-format json | grep -o '[^"]*\.rlib'
+  "${build[@]}" --test manual --no-run --message-format json |
+    grep -oE '/[^"]*\.(rlib|so|dylib)"' | tr -d '"'
 )
 
 # run_linked RUSTC_FLAG ARGUMENT...: builds the current package against those libraries, and runs it.
@@ -77,9 +78,10 @@ run_linked() {
   [ -e $source ] || source=src/lib.rs
   for name in $(sed -nE '/^\[dependencies/,/^$/s/^([a-z-]+) = .*/\1/p' Cargo.toml | tr - _); do
     name=${name/gossip_conformance/conformance}
-    library=$(grep -m1 "/lib$name-" "$SCRATCH/libraries")
-    flags+=(--extern "$name=$library" -L "dependency=${library%/*}")
+    library=$(grep -m1 "/lib$name-.*rlib$" "$SCRATCH/libraries")
+    flags+=(--extern "$name=$library")
   done
+  while read -r library; do flags+=("-Ldependency=${library%/*}"); done <"$SCRATCH/libraries"
   rustc --edition 2024 "${flags[@]}" $source -o program &&
     launch ./program "${@:2}"
 }

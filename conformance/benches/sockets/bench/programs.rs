@@ -130,13 +130,25 @@ impl Programs {
                     ])
                     .args(flags)
                     .arg(format!("--extern=gossip_mio={}", library.display()))
-                    .arg(format!("-Ldependency={}", release.join("deps").display()))
+                    .args(search_flags(&release)?)
                     .arg("-o")
                     .arg(&programs.node),
             )?;
         }
         Ok(programs)
     }
+}
+
+/// The flags with which `rustc` finds the dependencies in a build. Each has its own directory.
+fn search_flags(build: &Path) -> Outcome<Vec<String>> {
+    let mut flags = Vec::new();
+    for package in fs::read_dir(build.join("build"))? {
+        for unit in fs::read_dir(package?.path())? {
+            let directory = unit?.path().join("out");
+            flags.push(format!("-Ldependency={}", directory.display()));
+        }
+    }
+    Ok(flags)
 }
 
 fn cargo() -> Command {
