@@ -19,8 +19,8 @@ pub fn exit_when_broken() {
 pub fn clean_up_and_exit_when_broken(clean_up: fn()) {
     let report = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
-        let message = info.payload().downcast_ref::<String>();
-        if message.and_then(|message| print_error(message)) == Some(ErrorKind::BrokenPipe) {
+        let message = info.payload_as_str();
+        if message.and_then(print_error) == Some(ErrorKind::BrokenPipe) {
             clean_up();
             process::exit(EXIT_CODE);
         }

@@ -132,9 +132,7 @@ impl Store {
         writeln!(stream, "{key}={value}")?;
         let mut answer = String::new();
         BufReader::new(stream).read_line(&mut answer)?;
-        (answer == "kept\n")
-            .then_some(())
-            .ok_or_else(|| "the owner did not acknowledge the write".into())
+        (answer == "kept\n").ok_or_else(|| "the owner did not acknowledge the write".into())
     }
 
     /// Delivers an owner's hints, and keeps those that fail.

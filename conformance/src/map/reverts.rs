@@ -187,7 +187,7 @@ impl Schedule<'_> {
         for replica in &mut self.world.replicas {
             replica.expire_batches();
         }
-        self.world.settle().then_some(()).ok_or(Flaw::Restless)
+        self.world.settle().ok_or(Flaw::Restless)
     }
 
     /// Lets the replicas converge and confirm their logs, and compares them with the oracle.
@@ -221,7 +221,7 @@ impl Schedule<'_> {
             let count = replica.map.count(key.as_str().as_bytes());
             compare(count.ok_or(Flaw::Diverged)?, *total)?;
         }
-        unread.is_empty().then_some(()).ok_or(Flaw::Lost)
+        unread.is_empty().ok_or(Flaw::Lost)
     }
 
     /// Puts a snapshot back, and lets the victim write before it hears a peer.

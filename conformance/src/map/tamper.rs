@@ -206,7 +206,7 @@ fn live(
         return Some(Part::Live(origin, after, upto, runs.to_vec()));
     }
     // Mark every version in the segment as live.
-    let lives = postcard::to_stdvec(&(0_u64, upto.saturating_sub(after))).ok()?;
+    let lives = postcard::to_vec(&(0_u64, upto.saturating_sub(after))).ok()?;
     Some(Part::Live(origin, after, upto, lives))
 }
 
@@ -268,7 +268,7 @@ pub(super) fn run(missing: Missing, run: &Run<'_>, truth: &Ledger) -> Option<Vec
     let mut writes = Vec::new();
     for write in run.writes() {
         let bytes = shallow(run.origin, write, truth);
-        writes.extend(postcard::to_stdvec(&bytes).unwrap_or_default());
+        writes.extend(postcard::to_vec(&bytes).unwrap_or_default());
     }
     Some(writes)
 }

@@ -179,8 +179,8 @@ impl Seeds {
         // The purpose is part of the cipher's key, which makes the streams independent.
         let words = [self.0, purpose, u64::from(first), u64::from(second)];
         let mut key = [0; 32];
-        for (place, word) in key.chunks_exact_mut(8).zip(words) {
-            place.copy_from_slice(&word.to_le_bytes());
+        for (place, word) in key.as_chunks_mut().0.iter_mut().zip(words) {
+            *place = word.to_le_bytes();
         }
         ChaCha8Rng::from_seed(key)
     }

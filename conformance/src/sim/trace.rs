@@ -30,8 +30,8 @@ impl Fingerprint {
     fn stamp(&mut self, at: Time, host: HostId, what: u64) {
         let words = [at.as_nanos(), u64::from(host.number()), what];
         let mut bytes = [0; 24];
-        for (place, word) in bytes.chunks_exact_mut(8).zip(words) {
-            place.copy_from_slice(&word.to_le_bytes());
+        for (place, word) in bytes.as_chunks_mut().0.iter_mut().zip(words) {
+            *place = word.to_le_bytes();
         }
         self.absorb(&bytes);
     }

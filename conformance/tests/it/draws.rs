@@ -27,5 +27,5 @@ pub(super) fn usually(run: impl Fn() -> Result<(), String>) {
 
 /// An error with this text, unless the bound holds.
 pub(super) fn check(holds: bool, text: impl Display) -> Result<(), String> {
-    holds.then_some(()).ok_or_else(|| text.to_string())
+    holds.ok_or_else(|| text.to_string())
 }

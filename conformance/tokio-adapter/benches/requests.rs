@@ -44,7 +44,7 @@ impl Caller {
                 answer.as_bytes() == payload
             }
         };
-        is_echoed.then_some(()).ok_or("a wrong answer".into())
+        is_echoed.ok_or("a wrong answer".into())
     }
 }
 

@@ -50,7 +50,6 @@ impl Coordinate {
     }
 
     /// The Euclidean components, in seconds.
-    #[must_use]
     pub fn position(&self) -> impl ExactSizeIterator<Item = f64> + use<> {
         self.micros().0.into_iter().map(|micros| micros / 1e6)
     }

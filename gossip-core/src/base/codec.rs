@@ -110,11 +110,8 @@ fn take_long_varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
 
 /// Appends one value to a growable buffer.
 pub(crate) fn append(bytes: &mut Vec<u8>, part: &impl Serialize) {
-    let extended = to_extend(part, core::mem::take(bytes));
+    let extended = to_extend(part, bytes);
     debug_assert!(extended.is_ok(), "extending a Vec cannot fail");
-    if let Ok(extended) = extended {
-        *bytes = extended;
-    }
 }
 
 /// Encodes a sequence of values into a fixed-size buffer.

@@ -16,7 +16,7 @@ pub(crate) type Map<K, V> = sorted_map::SortedMap<K, V>;
 /// A short list for work that an idle node does not do. Each `SmallVec` type adds about 400 bytes
 /// of code, whereas all `Vec` types share most of theirs.
 #[cfg(not(any(target_os = "none", all(test, not(feature = "std")))))]
-pub(crate) type ShortList<T, const N: usize> = smallvec::SmallVec<[T; N]>;
+pub(crate) type ShortList<T, const N: usize> = smallvec::SmallVec<T, N>;
 #[cfg(any(target_os = "none", all(test, not(feature = "std"))))]
 pub(crate) type ShortList<T, const N: usize> = alloc::vec::Vec<T>;
 

@@ -25,6 +25,9 @@ const REORDERING_TIME: Duration = Duration::from_millis(100);
 /// datagrams a second.
 const MAX_BLOCKS: usize = 512;
 
+/// The number of blocks per sender that need no allocation.
+const INLINE_BLOCKS: usize = 2;
+
 /// The maximum number of senders. Further ones have only their replay window.
 const MAX_SENDERS: usize = 1024;
 
@@ -59,7 +62,7 @@ struct Sender {
     /// Nothing is known about the numbers up to this one.
     floor: u64,
     /// In ascending order. The datagrams of an idle sender span at most two.
-    blocks: SmallVec<[Block; 2]>,
+    blocks: SmallVec<Block, INLINE_BLOCKS>,
 }
 
 impl Sender {
@@ -172,7 +175,7 @@ impl RecentArrivals {
         self.swept_at = Some(now);
         self.senders.retain_mut(|sender| {
             sender.expire(now);
-            if sender.blocks.len() <= sender.blocks.inline_size() {
+            if sender.blocks.len() <= INLINE_BLOCKS {
                 sender.blocks.shrink_to_fit();
             }
             !sender.blocks.is_empty()

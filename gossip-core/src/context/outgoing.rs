@@ -223,11 +223,10 @@ pub(crate) enum Receiver {
 impl Receiver {
     /// Whether messages to this receiver count as evidence that this node is alive.
     pub(crate) const fn proves_liveness(self) -> bool {
-        #[cfg(feature = "encryption")]
-        if matches!(self, Self::Replayable(..)) {
-            return false;
+        cfg_select! {
+            feature = "encryption" => !matches!(self, Self::Replayable(..)),
+            _ => true,
         }
-        true
     }
 }
 
@@ -256,7 +255,7 @@ impl Receiver {
 }
 
 /// The members whose logs were updated, each with the version above which its entries are new.
-pub(crate) type Updates = SmallVec<[(NodeId, u64); 2]>;
+pub(crate) type Updates = SmallVec<(NodeId, u64), 2>;
 
 /// An exchange step after the SYN. It may take several datagrams.
 #[derive(Debug)]

@@ -134,8 +134,8 @@ impl Waiters {
 /// Wakers that were removed from `Waiters` under the lock. Dropping this wakes or drops them.
 #[derive(Debug, Default)]
 pub(super) struct Released {
-    to_wake: SmallVec<[Waker; 2]>,
-    to_drop: SmallVec<[Waker; 1]>,
+    to_wake: SmallVec<Waker, 2>,
+    to_drop: SmallVec<Waker, 1>,
 }
 
 impl Drop for Released {

@@ -32,7 +32,7 @@ fn checksum(log: &Log) -> u32 {
 
 impl Node {
     /// The checks for a SYN.
-    pub(super) fn checks_for(&mut self, to: Receiver) -> SmallVec<[Check; 3]> {
+    pub(super) fn checks_for(&mut self, to: Receiver) -> SmallVec<Check, 3> {
         let mut checks = SmallVec::new();
         let peer = self.members.locate(to).and_then(|(_, peer)| peer);
         let Some(peer) = peer.filter(|peer| answers_checks(&self.members, peer.id)) else {

@@ -403,7 +403,7 @@ pub(crate) fn sentence(error: &clap::Error) -> String {
         _ => {
             let text = error.to_string();
             let first = text.lines().next().unwrap_or_default();
-            let first = first.strip_prefix("error: ").unwrap_or(first);
+            let first = first.trim_prefix("error: ");
             format!("{first}: see --help")
         }
     }

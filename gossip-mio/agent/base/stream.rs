@@ -130,8 +130,8 @@ impl<R: BufRead> LineReader<R> {
 }
 
 pub(super) fn without_line_break(line: &[u8]) -> &[u8] {
-    let line = line.strip_suffix(b"\n").unwrap_or(line);
-    line.strip_suffix(b"\r").unwrap_or(line)
+    let line = line.trim_suffix(b"\n");
+    line.trim_suffix(b"\r")
 }
 
 #[cfg(test)]

@@ -252,7 +252,7 @@ fn answer_cell(answer: &QueryAnswer) -> Cell {
     }
     let payload = payload_of(answer);
     Cell::wrapping(match str::from_utf8(payload) {
-        Ok(text) => plain(text.strip_suffix('\n').unwrap_or(text)),
+        Ok(text) => plain(text.trim_suffix('\n')),
         Err(_) => plain_bytes(payload),
     })
 }

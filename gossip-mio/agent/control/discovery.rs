@@ -211,7 +211,7 @@ fn is_host_name(text: &str) -> bool {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
         (1..=MAX_HOST_LABEL_BYTES).contains(&label.len()) && label.chars().all(is_allowed)
     };
-    let name = text.strip_suffix('.').unwrap_or(text);
+    let name = text.trim_suffix('.');
     let last = name.rsplit('.').next().unwrap_or_default();
     name.len() <= MAX_HOST_BYTES
         && name.split('.').all(is_label)

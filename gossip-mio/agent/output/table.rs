@@ -57,7 +57,7 @@ impl Cell {
             };
             lines.push(line.to_owned());
             rest = rest.get(line.len()..).unwrap_or_default();
-            rest = rest.strip_prefix(' ').unwrap_or(rest);
+            rest = rest.trim_prefix(' ');
         }
         if lines.is_empty() || !rest.is_empty() {
             lines.push(shortened(rest, columns));

@@ -26,7 +26,7 @@ impl Guard {
         }
         // A client may send the token file as it is, including its byte order mark.
         let sent = request.token();
-        let sent = sent.strip_prefix(b"\xef\xbb\xbf").unwrap_or(sent);
+        let sent = sent.trim_prefix(b"\xef\xbb\xbf");
         match &self.token {
             Some(token) if token.accepts(sent) => Ok(()),
             Some(_) => refuse(

@@ -240,7 +240,7 @@ fn is_foreign(name: &str, value: &str) -> bool {
     });
     // An operator's `GOSSIP_PORT=7946` is a mistake, unlike `GOSSIP_PORT=udp://10.0.0.1:7946`.
     let is_link = name.ends_with("_PORT") && value.contains("://");
-    is_service || is_link || handler_variables().contains(name.strip_suffix("_HEX").unwrap_or(name))
+    is_service || is_link || handler_variables().contains(name.trim_suffix("_HEX"))
 }
 
 fn handler_variables() -> &'static BTreeSet<String> {

@@ -99,7 +99,6 @@ fn modified(file: &Path) -> Option<SystemTime> {
     found?.modified().ok()
 }
 
-#[expect(clippy::incompatible_msrv, reason = "the store needs these locks too")]
 fn is_unlocked(file: &Path) -> bool {
     fs::File::open(file).is_ok_and(|file| file.try_lock_shared().is_ok())
 }

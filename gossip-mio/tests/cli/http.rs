@@ -360,7 +360,7 @@ fn alerts_and_the_dashboard_use_only_existing_metrics() {
         assert!(asked.len() > 10, "{asked:?}");
         for name in asked {
             // A histogram's buckets have a suffix.
-            let name = name.strip_suffix("_bucket").unwrap_or(name);
+            let name = name.trim_suffix("_bucket");
             assert!(exposed.contains(&name), "{name} is not exposed");
         }
     }

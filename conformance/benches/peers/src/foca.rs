@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::rc::Rc;
@@ -18,6 +19,8 @@ use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
 use crate::peer::{Peer, Transmit, seeds};
+
+type DecodeError = postcard::DeserializerError<postcard::UnexpectedEnd, Infallible>;
 
 /// A foca node.
 pub struct Foca {
@@ -76,13 +79,13 @@ impl Invalidates for BroadcastKey {
 
 impl BroadcastHandler<Id> for Values {
     type Key = BroadcastKey;
-    type Error = postcard::Error;
+    type Error = DecodeError;
 
     fn receive_item(
         &mut self,
         data: &[u8],
         _: Option<&Id>,
-    ) -> Result<Option<BroadcastKey>, postcard::Error> {
+    ) -> Result<Option<BroadcastKey>, DecodeError> {
         let written: Written = postcard::from_bytes(data)?;
         let key = BroadcastKey(written.writer, written.version);
         let mut values = self.0.borrow_mut();
@@ -189,7 +192,7 @@ impl Peer for Foca {
             version: self.version,
             value: value.into(),
         };
-        let data = postcard::to_stdvec(&written).expect("all of it can be serialized");
+        let data = postcard::to_vec(&written).expect("all of it can be serialized");
         self.foca
             .add_broadcast(&data)
             .expect("the broadcast is short");

@@ -7,12 +7,12 @@
 
 use alloc::vec::Vec;
 
-use postcard::{from_bytes, to_extend};
+use postcard::from_bytes;
 use serde::{Deserialize, Serialize};
 
 use super::entry::{Entries, Entry};
-use crate::base::fixed;
 use crate::base::identity::Generation;
+use crate::base::{codec, fixed};
 
 /// The first byte of a broadcast's key. Its number follows.
 const BROADCAST_KEY_PREFIX: u8 = 5;
@@ -137,9 +137,9 @@ impl ChannelMarker {
 }
 
 fn encoded(value: &impl Serialize) -> Vec<u8> {
-    let encoded = to_extend(value, Vec::new());
-    debug_assert!(encoded.is_ok(), "a Vec takes whatever is written");
-    encoded.unwrap_or_default()
+    let mut bytes = Vec::new();
+    codec::append(&mut bytes, value);
+    bytes
 }
 
 #[cfg(test)]

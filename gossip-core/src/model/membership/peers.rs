@@ -31,7 +31,7 @@ use crate::base::rng::{below, chance};
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Peers {
     /// Live peers in the local datacenter.
-    pub(crate) live: SmallVec<[NodeId; 16]>,
+    pub(crate) live: SmallVec<NodeId, 16>,
     /// A down member of the local datacenter.
     pub(crate) down: Option<NodeId>,
     /// A live peer in another datacenter.
@@ -111,7 +111,7 @@ pub(crate) fn complete_for_map(
     chosen: &Peers,
     fanout: usize,
     rng: &mut impl Rng,
-) -> SmallVec<[NodeId; 16]> {
+) -> SmallVec<NodeId, 16> {
     let overlay = table.overlay(Audience::Map);
     let has_map = |id: NodeId| !table.is_without_map(id);
     if !overlay.is_partial() || !has_map(own) {
@@ -166,10 +166,10 @@ pub(crate) fn sample(
     own: NodeId,
     count: usize,
     rng: &mut impl Rng,
-) -> SmallVec<[NodeId; 16]> {
+) -> SmallVec<NodeId, 16> {
     let own_at = members.binary_search(&own);
     let others = members.len().saturating_sub(usize::from(own_at.is_ok()));
-    let mut picked: SmallVec<[usize; 16]> = SmallVec::new();
+    let mut picked: SmallVec<usize, 16> = SmallVec::new();
     for top in others.saturating_sub(count)..others {
         let draw = below(rng, top.saturating_add(1));
         picked.push(if picked.contains(&draw) { top } else { draw });

@@ -17,7 +17,7 @@ use crate::base::growth::grow;
 use crate::base::identity::NodeId;
 
 /// The ids of a member's ring neighbours. The configuration allows at most 16 on one ring.
-pub(crate) type Neighbours = SmallVec<[NodeId; 16]>;
+pub(crate) type Neighbours = SmallVec<NodeId, 16>;
 
 /// The number of nearby down members at which the search for them stops.
 pub(crate) const MAX_NEARBY_DOWN: usize = 16;

@@ -23,10 +23,10 @@ use crate::base::origin::Origin;
 #[derive(Default)]
 pub(super) struct Replaced {
     /// The slots of the writes that the new write replaces.
-    pub(super) slots: SmallVec<[WriteSlot; 2]>,
+    pub(super) slots: SmallVec<WriteSlot, 2>,
     /// The log and version of each replaced write whose own record of what it replaced is not
     /// carried over by the new write. These count as garbage-collected.
-    pub(super) collected: SmallVec<[(LogSlot, u64); 2]>,
+    pub(super) collected: SmallVec<(LogSlot, u64), 2>,
     /// Whether the key keeps a concurrent write from another writer.
     concurrent: bool,
     /// Whether the key keeps several writes, not all of which merge. Only then can one of them lose

@@ -159,7 +159,7 @@ impl Map {
             has_subtotal: false,
         };
         let mut last: Option<(Origin, Write<'_>)> = None;
-        let mut folds: SmallVec<[(Origin, Write<'_>); 1]> = SmallVec::new();
+        let mut folds: SmallVec<(Origin, Write<'_>), 1> = SmallVec::new();
         let receipts = self.receipts_of(first);
         for (origin, write) in self.writes_of(first) {
             if write.policy == Policy::LastWriteWins {
@@ -198,7 +198,7 @@ impl Map {
 
     /// All readable values of a key, newest first.
     #[must_use]
-    pub fn siblings(&self, key: &[u8]) -> SmallVec<[Reading<'_>; 2]> {
+    pub fn siblings(&self, key: &[u8]) -> SmallVec<Reading<'_>, 2> {
         let first = self.first_of(key);
         first.map(|first| self.read(first)).unwrap_or_default()
     }
@@ -255,8 +255,8 @@ impl Map {
     }
 
     /// The readable values in the list that starts at `first`, newest first.
-    pub(super) fn read(&self, first: WriteSlot) -> SmallVec<[Reading<'_>; 2]> {
-        let mut readings: SmallVec<[Reading<'_>; 2]> = SmallVec::new();
+    pub(super) fn read(&self, first: WriteSlot) -> SmallVec<Reading<'_>, 2> {
+        let mut readings: SmallVec<Reading<'_>, 2> = SmallVec::new();
         self.visit_readable(first, &mut |reading| readings.push(reading));
         if readings.len() > 1 {
             readings.sort_unstable_by_key(|reading| Reverse((reading.stamp, reading.writer)));

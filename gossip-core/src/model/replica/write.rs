@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use postcard::{take_from_bytes, to_extend};
+use postcard::take_from_bytes;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
@@ -161,10 +161,10 @@ impl<'a> Write<'a> {
     #[must_use]
     pub fn encode(&self) -> Box<[u8]> {
         // With the exact size, boxing does not reallocate.
-        let size = postcard::experimental::serialized_size(self).unwrap_or(0);
-        let encoded = to_extend(self, Vec::with_capacity(size));
-        debug_assert!(encoded.is_ok(), "extending a Vec cannot fail");
-        encoded.unwrap_or_default().into_boxed_slice()
+        let size = postcard::serialized_size(self).unwrap_or(0);
+        let mut bytes = Vec::with_capacity(size);
+        codec::append(&mut bytes, self);
+        bytes.into_boxed_slice()
     }
 
     /// Encodes the write without its value.
@@ -319,7 +319,7 @@ impl Iterator for ReplacedDots<'_> {
 }
 
 /// A small version vector: one version per writer.
-pub(super) type DotList = SmallVec<[(Origin, u64); 4]>;
+pub(super) type DotList = SmallVec<(Origin, u64), 4>;
 
 /// A causal context that would have more entries than this lists only the directly replaced writes.
 /// Each entry costs 20 bytes per datagram; omitting entries means that a peer that needs a delta

@@ -324,7 +324,7 @@ impl AntiEntropy {
     fn request_truncated_logs(&self, members: &Members, step: &mut ExchangeStep) {
         let is_partial = |origin: &NodeId| self.resume(members, *origin).is_some();
         let mentioned = step.mentioned.iter().copied();
-        let partial: SmallVec<[NodeId; 8]> = mentioned.filter(is_partial).collect();
+        let partial: SmallVec<NodeId, 8> = mentioned.filter(is_partial).collect();
         for origin in partial {
             if !step.plan.contains(&Planned::Want(origin)) {
                 step.request(origin);

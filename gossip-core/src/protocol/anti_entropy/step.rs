@@ -95,10 +95,10 @@ pub(crate) struct ExchangeStep {
     /// version.
     overlay: u128,
     /// The members whose logs the sender mentioned.
-    pub(super) mentioned: SmallVec<[NodeId; 16]>,
+    pub(super) mentioned: SmallVec<NodeId, 16>,
     /// The members whose whole logs the sender requested because it does not know them. It may
     /// still mention another generation of them.
-    unknown: SmallVec<[NodeId; 8]>,
+    unknown: SmallVec<NodeId, 8>,
     /// The id ranges for which the sender listed every log that it holds.
     pub(super) complete: ShortList<Region, 2>,
     /// Whether the sender sent a Bloom filter of the logs that it holds, and so waits for a

@@ -69,7 +69,7 @@ impl AntiEntropy {
     ) -> bool {
         let period = self.advertising_period(env, members, env.now, loss);
         let recent = members.recent_changes.since(env.now, period);
-        let unmentioned: SmallVec<[NodeId; 16]> =
+        let unmentioned: SmallVec<NodeId, 16> =
             recent.filter(|id| !step.mentioned.contains(id)).collect();
         let fresh = members.changed_within(env, ADVERTISE_INTERVALS).count();
         // If every slot is recent, the list is probably incomplete.

@@ -263,7 +263,7 @@ impl Channel {
         logged: &Broadcasts,
         (source, head, parts): (NodeId, BroadcastHead, Parts<'_>),
     ) {
-        let mut senders = SmallVec::<[Origin; 4]>::new();
+        let mut senders = SmallVec::<Origin, 4>::new();
         let mut forwarded = Vec::new();
         for part in parts {
             match part {

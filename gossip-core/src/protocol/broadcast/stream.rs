@@ -308,7 +308,7 @@ impl Stream {
     }
 
     /// The first ranges `(after, upto]` of missing numbers.
-    pub(super) fn gaps(&self) -> SmallVec<[(u64, u64); MAX_REQUESTED_GAPS]> {
+    pub(super) fn gaps(&self) -> SmallVec<(u64, u64), MAX_REQUESTED_GAPS> {
         let mut gaps = SmallVec::new();
         let mut after = self.position;
         for (scanned, (number, _)) in self.after(self.position).enumerate() {
@@ -369,7 +369,7 @@ impl Stream {
         }
         let unconfirmed = self.after(self.confirmed.max(self.position));
         let stale = unconfirmed.filter(|(_, held)| is_over(held.expires));
-        let stale: SmallVec<[u64; 8]> = stale.map(|(number, _)| number).collect();
+        let stale: SmallVec<u64, 8> = stale.map(|(number, _)| number).collect();
         for number in stale {
             self.remove(number);
         }

@@ -320,7 +320,7 @@ impl Payload for LogUpdate {
             effects.send(Outgoing::Push {
                 tree,
                 delegation,
-                updates: Updates::from_slice(updates),
+                updates: Updates::from(updates),
             });
         }
     }

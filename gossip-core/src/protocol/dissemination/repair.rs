@@ -64,11 +64,7 @@ impl PushRepair {
 
     /// Selects the recently changed logs whose latest versions a push advertises, so that its
     /// receiver can detect missed pushes (rule P8b).
-    pub(crate) fn select_summaries(
-        &mut self,
-        env: &Env,
-        members: &Members,
-    ) -> SmallVec<[NodeId; 8]> {
+    pub(crate) fn select_summaries(&mut self, env: &Env, members: &Members) -> SmallVec<NodeId, 8> {
         let mut advertised = SmallVec::new();
         if !self.timing.has_recent_miss(env.now) {
             return advertised;

@@ -55,7 +55,7 @@ pub(crate) struct Failure {
     pub(super) waits_until: Option<Instant>,
     /// The members that have shown a sign of life since this node last decided which are down.
     /// Those that are down may come back up.
-    pub(super) revivable: SmallVec<[NodeId; 8]>,
+    pub(super) revivable: SmallVec<NodeId, 8>,
     /// Down members that this node cannot probe and that come back up unless a vote arrives, each
     /// with the start of that wait (rule D11).
     pub(super) awaiting_votes: compact::Map<NodeId, Instant>,

@@ -148,7 +148,7 @@ impl Votes {
         old: impl Iterator<Item = PublishedVote>,
         new: impl Iterator<Item = PublishedVote>,
         counts_from: impl Fn(&PublishedVote) -> Instant,
-    ) -> SmallVec<[NodeId; 8]> {
+    ) -> SmallVec<NodeId, 8> {
         let mut new = distinct(new);
         debug_assert!(new.len() <= MAX_VOTES, "longer lists are cut off");
         list_if(new.len() >= max, &mut self.full, observer);
@@ -365,7 +365,7 @@ mod tests {
         votes: &mut Votes,
         old: &[PublishedVote],
         new: &[PublishedVote],
-    ) -> SmallVec<[NodeId; 8]> {
+    ) -> SmallVec<NodeId, 8> {
         let (old, new) = (old.iter().copied(), new.iter().copied());
         let withdrawn = votes.replace(NOW, id(9), MAX_VOTES, old, new, |_| NOW);
         votes.check(NOW);

@@ -172,7 +172,7 @@ pub(crate) fn sample_staying(
     audience: crate::model::membership::Audience,
     count: usize,
     is_eligible: impl Fn(&Record) -> bool,
-) -> smallvec::SmallVec<[NodeId; 16]> {
+) -> smallvec::SmallVec<NodeId, 16> {
     use crate::model::membership::peers::sample;
     use alloc::vec::Vec;
 

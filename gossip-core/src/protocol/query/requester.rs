@@ -124,7 +124,7 @@ struct Query {
     /// [`Requester::slept`] when the query began.
     slept: Duration,
     /// The members that are queried, whose requests have consecutive numbers.
-    targets: SmallVec<[Target; 1]>,
+    targets: SmallVec<Target, 1>,
     /// The number of targets whose answers are outstanding.
     awaited: usize,
 }

@@ -9,7 +9,7 @@ use crate::model::member_log::attribute::{Declared, STATUS, is_draining};
 use crate::model::membership::{MemberState, Record, Reported, Table};
 
 /// Resolves the targets of a query, in id order. Named ones are included even if they are not up.
-pub(super) fn choose(env: &Env, table: &Table, targets: &Targets) -> SmallVec<[NodeId; 1]> {
+pub(super) fn choose(env: &Env, table: &Table, targets: &Targets) -> SmallVec<NodeId, 1> {
     let others = table.iter().filter(|record| is_up(env, record));
     match targets {
         Targets::All => others.map(Record::id).collect(),
@@ -21,7 +21,7 @@ pub(super) fn choose(env: &Env, table: &Table, targets: &Targets) -> SmallVec<[N
                 .collect()
         }
         Targets::Members(ids) => {
-            let mut ids = SmallVec::from_slice(ids);
+            let mut ids = SmallVec::from(ids.as_slice());
             ids.sort_unstable();
             ids.dedup();
             ids

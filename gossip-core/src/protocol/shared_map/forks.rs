@@ -150,7 +150,7 @@ impl SharedMap {
         }
         // A repair request may start behind batches that its sender has only buffered.
         if datagram.message != Message::MapWant {
-            let logs: SmallVec<[Origin; 2]> = self.map.unreplicated_logs().collect();
+            let logs: SmallVec<Origin, 2> = self.map.unreplicated_logs().collect();
             for log in logs {
                 if let Some(upto) = frontier_in(&self.map, datagram, log) {
                     self.map.on_peer_frontier(log, upto);

@@ -182,8 +182,8 @@ impl Trust {
 
     /// The addresses at which this node may have contacted the sender of a datagram, beginning with
     /// the source address. This matches a response to its request, and grants nothing.
-    pub(crate) fn addresses_of(&self, table: &Table, source: Source) -> SmallVec<[SocketAddr; 4]> {
-        let mut addresses = smallvec::smallvec![source.address];
+    pub(crate) fn addresses_of(&self, table: &Table, source: Source) -> SmallVec<SocketAddr, 4> {
+        let mut addresses = SmallVec::inline([source.address]);
         let record = table.get(source.sender.id);
         let record = record.filter(|record| is_current(record, source.sender));
         let advertised = record.and_then(Record::address);

@@ -85,7 +85,6 @@ pub(crate) fn open_for_locking(directory: &Path) -> io::Result<File> {
         .open(path)
 }
 
-#[clippy::msrv = "1.90"]
 pub(crate) fn try_lock(file: &File) -> io::Result<()> {
     Ok(file.try_lock()?)
 }

@@ -173,7 +173,7 @@ impl<'a> Fold<'a> {
     /// The receipts, up to the first one that is malformed or out of order.
     pub(super) fn receipts(&self) -> Vec<Receipt> {
         let mut data = Vec::new();
-        for dot in self.context.chunks_exact(DOT_BYTES) {
+        for dot in self.context.as_chunks::<DOT_BYTES>().0 {
             data.extend_from_slice(dot.get(..DOT_DATA_BYTES).unwrap_or_default());
         }
         let start = (self.len().saturating_add(HEAD_WORDS)).saturating_mul(WORD_BYTES);

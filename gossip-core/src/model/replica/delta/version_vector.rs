@@ -248,7 +248,7 @@ impl Map {
     /// The latest versions of up to `limit` logs that advanced after a position in the apply order,
     /// most recent first.
     #[must_use]
-    pub fn recent(&self, after: u64, limit: usize) -> SmallVec<[VectorItem; 16]> {
+    pub fn recent(&self, after: u64, limit: usize) -> SmallVec<VectorItem, 16> {
         self.apply_order
             .backwards()
             .take_while(|(position, _)| *position > after)

@@ -24,7 +24,7 @@ use crate::model::replica::map::Map;
 use crate::model::replica::storage::slab::{Held, WriteSlot};
 use crate::model::replica::write::{Replaces, Write};
 
-type Slots = SmallVec<[WriteSlot; 4]>;
+type Slots = SmallVec<WriteSlot, 4>;
 
 /// The last-write-wins writes of one key.
 struct Contest {
@@ -248,7 +248,7 @@ impl Map {
         let tombstones = self.garbage.tombstones();
         let slots = match (self.writes.get(slot)).and_then(|held| tombstones.batch_of(slot, held)) {
             Some(batch) => tombstones.slots(batch).collect(),
-            None => Slots::from_slice(&[slot]),
+            None => Slots::inline([slot]),
         };
         self.supersede_together(&self.hiders_among(&slots));
         slots.len()

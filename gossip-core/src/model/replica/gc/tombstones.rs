@@ -148,7 +148,7 @@ impl Tombstones {
                 break;
             };
             let batch = core::iter::from_fn(|| index.next_if(|it| it.is_same_batch(&first)));
-            let entries: SmallVec<[Tombstone; 4]> = batch.take(left).collect();
+            let entries: SmallVec<Tombstone, 4> = batch.take(left).collect();
             left = left.saturating_sub(entries.len());
             self.add_batch(&mut batches, kind, &entries);
         }

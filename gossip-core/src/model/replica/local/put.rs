@@ -98,7 +98,7 @@ pub(in crate::model::replica) fn max_size(key: &[u8], value: Option<&[u8]>, dots
 }
 
 pub(in crate::model::replica) fn encoded_size(value: &impl serde::Serialize) -> usize {
-    postcard::experimental::serialized_size(value).unwrap_or(usize::MAX)
+    postcard::serialized_size(value).unwrap_or(usize::MAX)
 }
 
 impl Map {
@@ -299,7 +299,7 @@ impl Map {
     /// future stamps, which would win over `stamp`.
     fn context_to_replace(&self, first: WriteSlot, stamp: Stamp) -> DotList {
         let is_hidden = |write: &Write<'_>| write.policy == Policy::LastWriteWins;
-        let mut stamps: SmallVec<[Stamp; 4]> = self
+        let mut stamps: SmallVec<Stamp, 4> = self
             .writes_of(first)
             .filter(|(_, write)| is_hidden(write))
             .map(|(_, write)| write.stamp)

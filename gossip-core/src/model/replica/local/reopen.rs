@@ -240,7 +240,7 @@ impl Map {
         let Some(first) = self.first_of(key) else {
             return;
         };
-        let mut writes: SmallVec<[(u64, WriteSlot); 2]> = (self.writes.siblings(first))
+        let mut writes: SmallVec<(u64, WriteSlot), 2> = (self.writes.siblings(first))
             .filter(|(_, held)| self.origin_of(held) == Some(origin) && rewrite.moves(held.version))
             .map(|(slot, held)| (held.version, slot))
             .collect();
@@ -295,7 +295,7 @@ impl Map {
             Rewrite::Forgotten | Rewrite::Diverged => dots.push(dot),
             Rewrite::Forked(common) => {
                 // The versions after the fork identify other writes elsewhere.
-                dots.retain(|(origin, version)| {
+                dots.retain_mut(|(origin, version)| {
                     *version = if *origin == old {
                         common.min(*version)
                     } else {

@@ -175,7 +175,7 @@ impl Map {
             .parsed()
             .skip_while(|(write, _)| write.version <= known)
             .peekable();
-        let mut unit: SmallVec<[&[u8]; 8]> = SmallVec::new();
+        let mut unit: SmallVec<&[u8], 8> = SmallVec::new();
         let (mut applied, mut pushed) = (None, Pushed::Applied);
         while let Some((write, bytes)) = writes.next() {
             if let Some((origin, version)) = self.lacks_context_of(batch.origin, &write) {

@@ -32,7 +32,8 @@ impl Head for u64 {
     /// one another, so their misses overlap.
     fn rank(self, list: &[Self]) -> usize {
         let is_less = |head: &&Self| **head < self;
-        let strides = list.chunks_exact(STRIDE).filter_map(<[Self]>::last);
+        let (strides, _) = list.as_chunks::<STRIDE>();
+        let strides = strides.iter().map(|[.., last]| last);
         let skipped = strides.filter(is_less).count().saturating_mul(STRIDE);
         let rest = list.get(skipped..).unwrap_or_default();
         let stride = rest.get(..STRIDE).unwrap_or(rest);
@@ -61,7 +62,7 @@ impl Head for WideHead {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Heads<H> {
     /// Storing it inline saves a cache miss per lookup.
-    prefix: SmallVec<[u8; 16]>,
+    prefix: SmallVec<u8, 16>,
     pub(super) list: Vec<H>,
 }
 

@@ -56,7 +56,7 @@ pub(crate) struct OriginLog {
     words: [u32; 2],
     /// Pairs (version, position in the apply order): all later versions were applied after that
     /// position. They let a delta skip what the peer already knows.
-    marks: SmallVec<[(u64, u64); 1]>,
+    marks: SmallVec<(u64, u64), 1>,
 }
 
 /// The maximum number of (version, position) checkpoints per log. Older ones are spaced further
@@ -500,7 +500,7 @@ impl Logs {
             (log.is_empty, log.words) = (true, [[a, b, c, d], high].map(u32::from_le_bytes));
             // Only the frontier is left to send, and it was applied after the last mark.
             if let [_, .., (_, position)] = *log.marks.as_slice() {
-                log.marks = SmallVec::from_buf([(0, position)]);
+                log.marks = SmallVec::inline([(0, position)]);
             }
             self.empty = self.empty.saturating_add(1);
             self.touch(origin);

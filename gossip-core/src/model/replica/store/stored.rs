@@ -69,15 +69,15 @@ fn write_tail(record: &mut Vec<u8>, tail: &Tail) {
     }
 }
 
-fn read_tail(bytes: &[u8]) -> postcard::Result<Tail> {
-    let (stored, mut rest): (StoredTail, _) = postcard::take_from_bytes(bytes)?;
+fn read_tail(bytes: &[u8]) -> Option<Tail> {
+    let (stored, mut rest): (StoredTail, _) = postcard::take_from_bytes(bytes).ok()?;
     let mut bases = BTreeMap::new();
     while !rest.is_empty() {
-        let ((weak, mut subtotal), after): (BaseEntry, _) = postcard::take_from_bytes(rest)?;
+        let ((weak, mut subtotal), after): (BaseEntry, _) = postcard::take_from_bytes(rest).ok()?;
         rest = after;
         let mut strong = None;
         if rest.starts_with(&weak) {
-            let ((_, second), after): (BaseEntry, _) = postcard::take_from_bytes(rest)?;
+            let ((_, second), after): (BaseEntry, _) = postcard::take_from_bytes(rest).ok()?;
             rest = after;
             strong = Some(subtotal);
             subtotal = second;
@@ -86,7 +86,7 @@ fn read_tail(bytes: &[u8]) -> postcard::Result<Tail> {
         let write = None;
         bases.insert(KeyHash { weak, strong }, Base { subtotal, write });
     }
-    Ok(Tail {
+    Some(Tail {
         replicated: stored.replicated,
         confirmed: stored.confirmed,
         bases,
@@ -138,8 +138,7 @@ impl StoredReplica {
             RecordKey::Log(origin) => {
                 let (log, tail) = postcard::take_from_bytes(value).map_err(|_| Damaged)?;
                 if !tail.is_empty() {
-                    self.tails
-                        .insert(origin, read_tail(tail).map_err(|_| Damaged)?);
+                    self.tails.insert(origin, read_tail(tail).ok_or(Damaged)?);
                 }
                 self.logs.insert(origin, log);
             }

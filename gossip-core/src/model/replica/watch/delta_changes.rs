@@ -71,7 +71,7 @@ impl Map {
         let Some(mut merge) = self.merge.take_if(|merge| merge.phase != MergePhase::Sweep) else {
             return;
         };
-        let pending: SmallVec<[WriteSlot; 2]> = (self.writes.linked(first))
+        let pending: SmallVec<WriteSlot, 2> = (self.writes.linked(first))
             .map(|(slot, _)| slot)
             .filter(|slot| self.writes.is_hidden(*slot))
             .collect();

@@ -160,7 +160,7 @@ impl MapHandOver {
         env: &Env,
         members: &Members,
         effects: &mut Effects,
-    ) -> SmallVec<[NodeId; 16]> {
+    ) -> SmallVec<NodeId, 16> {
         let is_silent = |it: &Record| it.has_map() && !self.responders.contains(&it.id());
         sample_staying(
             env,
@@ -178,7 +178,7 @@ impl MapHandOver {
         env: &Env,
         members: &Members,
         effects: &mut Effects,
-    ) -> SmallVec<[NodeId; 16]> {
+    ) -> SmallVec<NodeId, 16> {
         let preferred = self.preferred.map(|it| it.peer.id);
         let is_other = |record: &Record| record.has_map() && Some(record.id()) != preferred;
         let mut peers = sample_staying(

@@ -190,7 +190,7 @@ impl ReplicationWaits {
         members: &Members,
         effects: &mut Effects,
         map: &Map,
-    ) -> SmallVec<[NodeId; 16]> {
+    ) -> SmallVec<NodeId, 16> {
         let (mut missing, mut latest) = (0, None);
         for wait in self.waits.values() {
             let lacking = (wait.peers).saturating_sub(self.count(env, members, map, wait));

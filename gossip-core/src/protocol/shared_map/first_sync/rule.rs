@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use crate::base::identity::NodeId;
 
 /// A list of distinct members.
-pub(crate) type Ids = SmallVec<[NodeId; 8]>;
+pub(crate) type Ids = SmallVec<NodeId, 8>;
 
 /// What a syncing node knows about itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

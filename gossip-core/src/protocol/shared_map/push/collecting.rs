@@ -33,7 +33,7 @@ pub(crate) fn max_delay(env: &Env) -> Duration {
 }
 
 fn encoded_bytes(batch: &SharedBatch) -> usize {
-    postcard::experimental::serialized_size(&Item::MapRun(batch.batch())).unwrap_or(0)
+    postcard::serialized_size(&Item::MapRun(batch.batch())).unwrap_or(0)
 }
 
 /// Whether two batches of this size fit a datagram without compression.

@@ -148,8 +148,8 @@ impl Repair {
         &mut self,
         now: Instant,
         is_omitted: impl Fn(Origin) -> bool,
-    ) -> SmallVec<[VectorItem; 6]> {
-        let mut advertised = SmallVec::<[VectorItem; 6]>::new();
+    ) -> SmallVec<VectorItem, 6> {
+        let mut advertised = SmallVec::<VectorItem, 6>::new();
         let is_listed = |advertised: &[VectorItem], origin| {
             is_omitted(origin)
                 || advertised

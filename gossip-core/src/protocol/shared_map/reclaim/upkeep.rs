@@ -41,7 +41,7 @@ impl Upkeep {
             .div_ceil(MAX_LOG_PASS_ROUNDS)
             .max(MIN_LOGS_PER_ROUND);
         let (mut visited, mut last) = (0_usize, None);
-        let closed: SmallVec<[Origin; MIN_LOGS_PER_ROUND]> = map
+        let closed: SmallVec<Origin, MIN_LOGS_PER_ROUND> = map
             .closable_after(self.last)
             .take(turn)
             .inspect(|(origin, _)| (visited, last) = (visited.saturating_add(1), Some(*origin)))

@@ -109,7 +109,7 @@ impl SharedMap {
             return;
         }
         let is_busy = { items }.any(|item| matches!(item, Item::MapBusy(_)));
-        let frontiers: SmallVec<[VectorItem; 16]> = items
+        let frontiers: SmallVec<VectorItem, 16> = items
             .filter_map(|item| match item {
                 Item::MapTold(advertised) => Some(advertised),
                 _ => None,
@@ -160,7 +160,7 @@ impl SharedMap {
             }
             _ => FlowAction::Nothing,
         };
-        let advertised: SmallVec<[VectorItem; 64]> = advertised.collect();
+        let advertised: SmallVec<VectorItem, 64> = advertised.collect();
         #[cfg(feature = "store")]
         if is_vector_request(&pull) {
             self.asked_to_confirm = Some(env.now);

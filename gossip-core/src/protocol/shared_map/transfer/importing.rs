@@ -130,7 +130,7 @@ impl SharedMap {
         if is_site_of_two(env, members) {
             self.imports.on_own_lag(env, self.lag());
         }
-        let sources: SmallVec<[Origin; 4]> = self.receiving.sources.peers().collect();
+        let sources: SmallVec<Origin, 4> = self.receiving.sources.peers().collect();
         for source in sources {
             self.announce_import(env, members, effects, votes, source);
         }

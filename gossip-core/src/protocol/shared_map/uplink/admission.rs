@@ -118,7 +118,7 @@ impl Uplink {
     }
 
     /// Ends the trial's period if it is over. Returns the peers whose uploads it has dismissed.
-    pub(crate) fn review_uploads(&mut self, env: &Env) -> SmallVec<[Origin; 8]> {
+    pub(crate) fn review_uploads(&mut self, env: &Env) -> SmallVec<Origin, 8> {
         self.uploads.review(env)
     }
 
