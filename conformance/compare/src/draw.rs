@@ -46,7 +46,8 @@ impl Situation {
         let loss: f64 = pick(rng, &[0.0, 0.0, 0.001, 0.01]);
         let queue = f64::max(pick(rng, &[0.05, 0.2, 0.5, 1.5]), 6000.0 / rate);
         let downloads = [Download::WithWrites, Download::AgainstWrites];
-        let download = Some(pick(rng, &downloads)).filter(|_| rng.u8(..3) == 0);
+        let download = pick(rng, &downloads);
+        let download = (rng.u8(..3) == 0).then_some(download);
         let loaded_rtt = rtt + download.map_or(0.0, |_| queue);
         let share = if download == Some(Download::WithWrites) {
             rate / 2.0

@@ -32,9 +32,6 @@ fn bytewise_crc32c(bytes: &[u8]) -> u32 {
 }
 #[cfg(not(feature = "std"))]
 use bytewise_crc32c as crc32c;
-// A manifest cannot drop a dependency when a feature is on.
-#[cfg(feature = "std")]
-use crc as _;
 
 /// A four-byte hash of the cluster name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
