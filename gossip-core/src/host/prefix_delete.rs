@@ -2,6 +2,8 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::future::poll_fn;
+use core::pin::pin;
 use core::task::Poll;
 
 use super::state::{Host, State};
@@ -75,15 +77,18 @@ impl Host {
     pub async fn delete_prefix(&self, prefix: &str) -> Result<usize, CommandError> {
         let waiter = Waiter::new(self, Interest::Change);
         let mut deletion = PrefixDeletion::new(prefix);
-        let pages = waiter.until(|state| match deletion.delete_page(state) {
+        let mut pages = pin!(waiter.until(|state| match deletion.delete_page(state) {
             Ok(false) => {
                 // The event loop may share this thread, so the next page waits for its turn.
                 state.request_turn();
                 Poll::Pending
             }
-            result => Poll::Ready(result),
-        });
-        pages.await?;
-        Ok(deletion.deleted)
+            result => Poll::Ready(result.map(|_| deletion.deleted)),
+        }));
+        poll_fn(|cx| {
+            self.give_way();
+            pages.as_mut().poll(cx)
+        })
+        .await
     }
 }
