@@ -32,7 +32,7 @@ impl Node {
     /// # Errors
     /// [`CommandError::TooManyWatched`], since the attribute counts as watched, or
     /// [`CommandError::Left`].
-    #[cfg(any(test, feature = "std"))]
+    #[cfg(feature = "std")]
     pub(crate) fn begin_wait(&mut self, key: &Key) -> Result<(), CommandError> {
         if matches!(self.local.standing(), Standing::Leaving | Standing::Left) {
             return Err(CommandError::Left);

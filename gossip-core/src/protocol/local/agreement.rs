@@ -193,7 +193,7 @@ impl Watches {
     ///
     /// # Errors
     /// [`CommandError::TooManyWatched`].
-    #[cfg(any(test, feature = "std"))]
+    #[cfg(feature = "std")]
     pub(crate) fn begin_wait(
         &mut self,
         env: &Env,
