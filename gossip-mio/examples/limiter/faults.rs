@@ -9,10 +9,10 @@ use conformance::sim::Durability;
 
 use crate::service::{Limiter, Limits, Verdict};
 
-/// Ten hits, in a window that outlasts every test.
+/// Ten hits, in a window that starts days before the simulated time, and outlasts every test.
 pub(crate) const LIMITS: Limits = Limits {
     hits: 10,
-    window_s: NonZeroU32::new(1_000_000).unwrap(),
+    window_s: NonZeroU32::new(600_000).unwrap(),
 };
 
 /// Starts the limiter in a simulated process.

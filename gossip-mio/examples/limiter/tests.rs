@@ -120,3 +120,9 @@ fn a_user_is_online_until_the_logout_or_a_crash() {
 fn every_hit_counts_once() {
     explore(100, faults::check);
 }
+
+/// One node counts a hit while its clock is ten seconds behind.
+#[test]
+fn the_check_allows_for_a_clock_that_is_behind() {
+    faults::check(b"\xaf\xa0\xc4\x81\x8c\xf3\x07\x0b\xcb\xa9\x75\xe0");
+}
