@@ -244,6 +244,8 @@ def check_copy(binary: str, copy: Agent, keys: int) -> None:
     exported = subprocess.check_output([binary, "export", f"--socket={copy.socket}"])
     for number, line in zip(range(keys), exported.splitlines(), strict=True):
         entry = json.loads(line)
+        # A counter's receipts name the processes that have written it.
+        entry.pop("receipts", None)
         # An expiry time can move by the few milliseconds that its write takes.
         if abs(entry.get("expires_ms", 0) - EXPIRY_MS) < 1000:
             entry["expires_ms"] = EXPIRY_MS
