@@ -1,10 +1,10 @@
 //! The read API for agreement on an attribute.
 
 use super::machine::Node;
-#[cfg(any(test, feature = "std"))]
+#[cfg(feature = "std")]
 use crate::api::command::{CommandError, check_small};
 use crate::base::key_value::Key;
-#[cfg(any(test, feature = "std"))]
+#[cfg(feature = "std")]
 use crate::protocol::local::Standing;
 use crate::protocol::local::agreement::{Agreement, agreement};
 
