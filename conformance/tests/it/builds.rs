@@ -1,7 +1,7 @@
 //! Builds with the same frame version understand each other's datagrams.
 //!
 //! The other test vectors are regenerated from the code, but `cluster.txt` is not. It holds the
-//! datagrams that release 0.11.0 sent in a small cluster, and they are replayed to nodes of this
+//! datagrams that release 0.12.0 sent in a small cluster, and they are replayed to nodes of this
 //! build. It is recorded again only when the frame version changes, or that release is refused.
 
 use core::fmt::Write as _;
