@@ -185,9 +185,9 @@ def print_family(family: str, pairs: list[Pair]) -> list[str]:
 
 
 def main() -> int:
-    # The program uses the API of 0.11.0.
+    # The program uses the API of 0.12.0.
     versions = list(releases())
-    versions = versions[versions.index("0.11.0") :]
+    versions = versions[versions.index("0.12.0") :]
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
     add("release", nargs="?", choices=versions, default=versions[-1], help="default: the latest")
