@@ -286,16 +286,22 @@ mod tests {
 
     #[test]
     fn every_key_of_the_node_means_the_same_to_the_library() {
-        let release = include_str!("../../tests/compat/releases/0.11.0/config.toml");
+        let release = include_str!("../../tests/compat/releases/0.12.0/config.toml");
         let mut all: Table = release.parse().unwrap();
-        for own in ["state_dir", "control", "http", "ready", "log", "on"] {
+        for own in [
+            "state_dir",
+            "in_memory",
+            "dev",
+            "control",
+            "http",
+            "ready",
+            "log",
+            "on",
+        ] {
             all.remove(own).unwrap();
         }
-        let newer = "seeds_to_come = true\nresolve_every = '5s'\nallow_plaintext = true
-            allow_unnamed_cluster = true\nencryption.level = 'accept'";
-        all.extend(newer.parse::<Table>().unwrap());
-        let tls = all["tls"].as_table_mut().unwrap();
-        tls.insert("check_every".into(), "3s".into());
+        // The library has no key file, and refuses to require keys that it lacks.
+        all.extend("encryption.level = 'accept'".parse::<Table>().unwrap());
         let implied = "name = 'a'\nbind = '[::1]'\nadvertise = 'eth0'\ncluster = ''
             tls = { ca = 'a', cert = 'b', key = 'c' }\nattributes.raw = { hex = '00ff' }
             protocol = { gc_grace = '60d', trust_refusals = false }";

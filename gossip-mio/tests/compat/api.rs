@@ -39,9 +39,7 @@ fn requests_still_get_their_responses() {
 fn metrics_keep_their_names_types_and_labels() {
     let series = Cluster::start(&current_agent()).metric_series();
     let file = last_release().file("metrics.txt");
-    // The changelog has the upgrade step for this prefix.
-    let renamed = |line: String| line.replace("gossip_member_state_", "gossip_attributes_");
-    let recorded: BTreeSet<_> = lines(&file).into_iter().map(renamed).collect();
+    let recorded = BTreeSet::from_iter(lines(&file));
     let lost: Vec<_> = recorded.difference(&series).collect();
     assert!(lost.is_empty(), "no longer exported: {lost:#?}");
 }

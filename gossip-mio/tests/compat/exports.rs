@@ -20,8 +20,8 @@ const ARCHIVE: &str = "export.tar.gz";
 /// From 0.11.0 on, every release has a recorded export. These earlier ones changed the format.
 const EARLIER_FORMATS: [&str; 3] = ["0.3.0", "0.5.0", "0.6.0"];
 
-const HOUR_S: u64 = 3600;
-const CENTURY_S: u64 = 100 * 365 * 24 * HOUR_S;
+pub(crate) const HOUR_S: u64 = 3600;
+pub(crate) const CENTURY_S: u64 = 100 * 365 * 24 * HOUR_S;
 
 /// Each counter, and what the two agents add to it.
 const COUNTERS: [(&str, [i64; 2]); 4] = [
@@ -140,7 +140,7 @@ fn write(program: &Path, archive: &Path) {
 }
 
 #[track_caller]
-fn stdout(program: &Path, dir: &Path, args: &[&str]) -> Vec<u8> {
+pub(crate) fn stdout(program: &Path, dir: &Path, args: &[&str]) -> Vec<u8> {
     let output = command(program, dir).args(args).output().unwrap();
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{args:?}: {error}");

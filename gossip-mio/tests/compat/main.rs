@@ -21,10 +21,12 @@ mod exports;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod journal;
+mod keyed;
 mod keys;
 mod lost_members;
 mod mixture;
 mod options;
+mod receipts;
 mod refusal;
 mod release;
 mod replication;

@@ -62,6 +62,9 @@ fn the_recorded_options_match_the_released_agent_and_are_complete() {
 
     let file = &last_release().file("config.toml");
     let printed = output(&["config", "print", file.to_str().unwrap()]);
+    // A key that the file lacks is printed as a comment.
+    let defaults: Vec<_> = printed.lines().filter(|it| it.starts_with('#')).collect();
+    assert!(defaults.is_empty(), "config.toml lacks {defaults:#?}");
     assert_eq!(
         settings(&printed),
         settings(&fs::read_to_string(file).unwrap())

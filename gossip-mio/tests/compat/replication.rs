@@ -93,6 +93,26 @@ fn member_state_crosses_and_ends_with_its_owner() {
 
 #[test]
 #[ignore = "needs the agent of a release: run .ci/compat"]
+fn both_versions_add_to_an_expiring_counter() {
+    in_both_directions(|writer, reader| {
+        let wait_for_total = |agent: &Agent, total: &str| {
+            eventually(&format!("the total {total} on {}", agent.name), || {
+                let entry = agent.control.entries("quota").pop()?;
+                (entry["value"] == total).then_some(entry)
+            })
+        };
+        let add = json!({ "key": "quota", "by": 21, "lifetime_s": 3600 });
+        writer.control.post("/v1/add", &add);
+        let first = wait_for_total(&reader, "21");
+        reader.control.post("/v1/add", &add);
+        let second = wait_for_total(&writer, "42");
+        assert!(first["expires_ms"].is_u64(), "{first}");
+        assert_eq!(second["expires_ms"], first["expires_ms"]);
+    });
+}
+
+#[test]
+#[ignore = "needs the agent of a release: run .ci/compat"]
 fn either_version_confirms_writes_and_a_hand_over() {
     in_both_directions(|mut writer, reader| {
         let put = |key| json!({ "key": key, "value": "v".repeat(200_000) });

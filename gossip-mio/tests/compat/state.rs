@@ -17,9 +17,14 @@ use gossip_mio::gossip_core::{
 use serde_json::{Value, json};
 
 use crate::agent::{Agent, command, eventually};
-use crate::release::{current_agent, last_release, record_into, released_agent, releases, tar};
+use crate::release::{
+    Release, current_agent, last_release, record_into, released_agent, releases, tar,
+};
 
 const CLUSTER: &str = "fixture";
+
+/// The store format that the last release writes.
+const FORMAT: u8 = 3;
 
 /// Enough keys for a tree of several pages.
 const BULK_KEYS: usize = 200;
@@ -40,31 +45,34 @@ enum Shutdown {
 }
 
 impl Shutdown {
-    fn archive(self, format: u8) -> String {
+    /// The name has no suffix for the oldest format that the release writes.
+    fn archive(self, release: &Release, format: u8) -> String {
         let name = match self {
             Self::Closed => "closed",
             Self::Killed => "killed",
         };
-        match format {
-            1 => format!("{name}.tar.gz"),
-            _ => format!("{name}-format-{format}.tar.gz"),
+        if format == *formats(release).start() {
+            format!("{name}.tar.gz")
+        } else {
+            format!("{name}-format-{format}.tar.gz")
         }
     }
 }
 
 /// The store formats that a release writes.
-fn formats(version: &str) -> RangeInclusive<u8> {
-    match version {
+fn formats(release: &Release) -> RangeInclusive<u8> {
+    match release.version.as_str() {
         "0.2.0" => 1..=1,
         "0.3.0" => 1..=2,
+        _ if release.is_at_least(0, 12) => 3..=3,
         _ => 1..=3,
     }
 }
 
 fn check_recordings(shutdown: Shutdown) {
     for release in releases() {
-        for format in formats(&release.version) {
-            check(&release.file(&shutdown.archive(format)), format);
+        for format in formats(&release) {
+            check(&release.file(&shutdown.archive(&release, format)), format);
         }
     }
 }
@@ -84,12 +92,11 @@ fn the_state_directory_of_a_killed_agent_opens_with_all_its_contents() {
 fn state_directories_that_the_release_writes_now_open() {
     let scratch = tempfile::tempdir().unwrap();
     let into = record_into().unwrap_or_else(|| scratch.path().to_owned());
-    for format in formats(&last_release().version) {
-        for shutdown in [Shutdown::Closed, Shutdown::Killed] {
-            let archive = into.join(shutdown.archive(format));
-            write(&released_agent(), format, shutdown, &archive);
-            check(&archive, format);
-        }
+    let release = last_release();
+    for shutdown in [Shutdown::Closed, Shutdown::Killed] {
+        let archive = into.join(shutdown.archive(&release, FORMAT));
+        write(&released_agent(), shutdown, &archive);
+        check(&archive, FORMAT);
     }
 }
 
@@ -141,7 +148,7 @@ fn key(text: &str) -> Key {
 }
 
 /// Has `program` write a state directory with every kind of record, and packs it.
-fn write(program: &Path, format: u8, shutdown: Shutdown, archive: &Path) {
+fn write(program: &Path, shutdown: Shutdown, archive: &Path) {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let mut a = Agent::start(
@@ -180,21 +187,19 @@ fn write(program: &Path, format: u8, shutdown: Shutdown, archive: &Path) {
     let batch = json!({ "operations": [put("batch/1"), put("batch/2")] });
     b.control.post("/v1/batch", &batch);
 
-    if format >= 3 {
-        a.control.put_member_state("shard", "own");
-        b.control
-            .put_member_state("shard", &"s".repeat(PEER_STATE_BYTES));
-        eventually("the member state of both agents", || {
-            (a.control.get("/v1/state/shard").as_array()?.len() == 2).then_some(())
-        });
-    }
+    a.control.put_member_state("shard", "own");
+    b.control
+        .put_member_state("shard", &"s".repeat(PEER_STATE_BYTES));
+    eventually("the member state of both agents", || {
+        (a.control.get("/v1/state/shard").as_array()?.len() == 2).then_some(())
+    });
 
     for key in ["overwritten", "deleted"] {
         let put = json!({ "key": key, "value": "first" });
         a.control.post("/v1/put", &put);
     }
     a.control.post("/v1/delete", &json!({ "key": "deleted" }));
-    for (key, value) in plain_values(format) {
+    for (key, value) in plain_values(FORMAT) {
         let writer = if key.starts_with("bulk/") { &b } else { &a };
         let put = json!({ "key": key, "value": value });
         writer.control.post("/v1/put", &put);

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
-use super::{LIMIT, eventually};
+use super::LIMIT;
 
 /// The control socket of an agent.
 #[derive(Clone, Debug)]
@@ -53,15 +53,11 @@ impl Control {
         }
     }
 
-    /// Writes a key of the member state. It retries, because an agent of 0.11.0 refuses a large
-    /// value until it has joined.
+    /// Writes a key of the member state.
+    #[track_caller]
     pub(crate) fn put_member_state(&self, key: &str, value: &str) {
         let put = json!({ "operation": "put", "key": key, "value": value });
-        let body = json!({ "operations": [put] }).to_string();
-        eventually("member state to be accepted", || {
-            let (status, _) = self.try_request("POST /v1/update_state", &body).unwrap();
-            (status == 200).then_some(())
-        });
+        self.post("/v1/update_state", &json!({ "operations": [put] }));
     }
 
     /// The value of a metric without labels.
