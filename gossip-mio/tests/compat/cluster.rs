@@ -240,7 +240,7 @@ fn auto_uses_udp_with_a_released_agent(keys: Keys) {
     let late = cluster.start(&released_agent(), "late", Some(&new));
     let mut agents = vec![old, new, late];
     let assert_replicate = |agents: &[Agent], round: u8| {
-        wait_until_all_are_up(agents);
+        wait_until_ready(agents);
         for writer in agents {
             let key = format!("{}/{round}", writer.name);
             let put = json!({ "key": key, "value": "x" });
@@ -317,7 +317,7 @@ fn loses_no_write_in_a_rolling_upgrade(keys: Keys) {
         let agent = cluster.start(&old, name, agents.first());
         agents.push(agent);
     }
-    wait_until_all_are_up(&agents);
+    wait_until_ready(&agents);
 
     let (counts, stop) = (<[AtomicUsize; 3]>::default(), AtomicBool::new(false));
     let wait_for_writes = || {

@@ -102,6 +102,7 @@ fn every_kind_of_node_shares_one_cluster() {
         old.wait_for_member(name, "up");
     }
     new.wait_for_member("old", "up");
+    old.wait_for_event("map_synced", |_| true);
     expect(&new, "reach --count 1", 0, "declined the query): device\n");
 
     let set = json!({ "key": "wanted", "value": "blink" });
