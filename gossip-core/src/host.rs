@@ -17,11 +17,13 @@
 
 mod blocking;
 mod calls;
+mod cluster_waits;
 mod coalescing;
 mod consumers;
 mod current;
 mod departure;
 mod driver;
+mod gate;
 mod hand_over;
 mod heap;
 #[cfg(feature = "json")]

@@ -62,8 +62,9 @@ fn second_poll<T>(future: impl Future<Output = T>) -> T {
 
 #[test]
 fn a_refused_request_or_message_yields_once() {
-    let cluster = Simulation::of(1).start(serve);
+    let mut cluster = Simulation::of(1).start(serve);
     let (node, stranger) = (cluster.handle(0), NodeId::from(1));
+    cluster.until(30 * SECOND, |_| node.readiness().is_ready());
     for (to, error) in [
         (stranger, RequestError::NotUp),
         (node.id(), RequestError::Refused),

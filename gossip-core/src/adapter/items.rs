@@ -1,6 +1,7 @@
 //! The arguments, items and errors of the handles' watches, queries and messages.
 
 use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -55,6 +56,10 @@ impl MemberFilter {
     pub fn has_attribute(mut self, key: impl AsRef<str>) -> Self {
         self.attributes.push((key.as_ref().into(), None));
         self
+    }
+
+    pub(crate) const fn is_up_only(&self) -> bool {
+        self.is_up_only
     }
 
     /// Whether a member meets all conditions.
@@ -212,6 +217,9 @@ pub enum SendError {
     /// The node refused the command, or has stopped.
     #[error(transparent)]
     Refused(#[from] CommandError),
+    /// The node has not found its cluster, so nothing was sent. Holds what it is waiting for.
+    #[error("{}", not_ready(*.0))]
+    NotReady(Readiness),
     /// An acknowledged message was not confirmed. It may still have been delivered.
     #[error(transparent)]
     Failed(#[from] SendFailure),
@@ -224,7 +232,7 @@ pub enum SendError {
 ///
 /// | The request | Variants | [`is_retry_safe`](Self::is_retry_safe) |
 /// |---|---|---|
-/// | Was not served | `Send`, `NoServer`, `NotUp`, `Refused`, `Busy` | Yes |
+/// | Was not served | `Send`, `NotReady`, `NoServer`, `NotUp`, `Refused`, `Busy` | Yes |
 /// | May have been served | `TimedOut`, `MemberLost`, `AnswerLost`, `Interrupted` | No |
 /// | Was served | `Failed`, `AnswerTooLarge`, `InvalidAnswer` | No |
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -233,6 +241,10 @@ pub enum RequestError {
     /// The request is invalid, or this node has left or stopped.
     #[error("the request was not sent: {0}")]
     Send(SendError),
+    /// The timeout elapsed before the node had found its cluster, or a call found no server before
+    /// the node was ready. Holds what the node is waiting for.
+    #[error("the request was not sent, because {}", not_ready(*.0))]
+    NotReady(Readiness),
     /// No member that is up serves the topic of a call.
     #[error(
         "the request was not sent, because no member serves its topic: start a server, or check the topic"
@@ -289,7 +301,12 @@ impl RequestError {
     #[must_use]
     pub const fn is_retry_safe(&self) -> bool {
         match self {
-            Self::Send(_) | Self::NoServer | Self::NotUp | Self::Refused | Self::Busy => true,
+            Self::Send(_)
+            | Self::NotReady(_)
+            | Self::NoServer
+            | Self::NotUp
+            | Self::Refused
+            | Self::Busy => true,
             Self::TimedOut
             | Self::MemberLost
             | Self::AnswerLost
@@ -304,7 +321,30 @@ impl RequestError {
 // The message includes the cause, so it is not a `source` as well.
 impl From<SendError> for RequestError {
     fn from(error: SendError) -> Self {
-        Self::Send(error)
+        match error {
+            SendError::NotReady(readiness) => Self::NotReady(readiness),
+            error => Self::Send(error),
+        }
+    }
+}
+
+/// The cause and the remedy, for an operation that has waited for the cluster in vain.
+pub(super) fn not_ready(readiness: Readiness) -> String {
+    let remedy = match readiness {
+        Readiness::SeedsUnresolved => "check the seeds",
+        Readiness::NoSeedAnswered => "check the seeds, the keys and the cluster name",
+        Readiness::AwaitingMembers => "start more members, or lower `expect`",
+        _ => "wait longer",
+    };
+    format!("this node is not ready ({readiness}): {remedy}")
+}
+
+fn not_replicated(replicas: usize, peers: usize, readiness: Readiness) -> String {
+    let count = format!("{replicas} of {peers} members have confirmed the writes");
+    if readiness.has_joined() {
+        format!("{count}: wait longer")
+    } else {
+        format!("{count}, and {}", not_ready(readiness))
     }
 }
 
@@ -340,13 +380,15 @@ pub enum NotReady {
 #[non_exhaustive]
 pub enum NotReplicated {
     /// The timeout elapsed. The writes stay in the map, and keep replicating.
-    #[error("{replicas} of {peers} members have confirmed the writes: wait longer")]
+    #[error("{}", not_replicated(*.replicas, *.peers, *.readiness))]
     #[non_exhaustive]
     Yet {
         /// The number of members that have confirmed.
         replicas: usize,
         /// The number that was requested.
         peers: usize,
+        /// The node's readiness. For a node that is leaving, it is the last one before that.
+        readiness: Readiness,
     },
     /// The node cannot wait: it is leaving, has stopped, or has too many waits.
     #[error(transparent)]

@@ -2,9 +2,10 @@
 
 use alloc::vec::Vec;
 
+use super::items::not_ready;
 use crate::api::command::CommandError;
 use crate::base::key_value::{Key, Value};
-use crate::node::{Agreement, Node, Standing};
+use crate::node::{Agreement, Node, Readiness, Standing};
 
 /// The reason why a wait for agreement ended without agreement.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -13,6 +14,9 @@ pub enum NoAgreement {
     /// The timeout elapsed. Holds each live member's value.
     #[error("no agreement yet: {} live members have a different value than this node", .0.differing().count())]
     Yet(Agreement),
+    /// The timeout elapsed before the node had found its cluster. Holds what it is waiting for.
+    #[error("no agreement yet, because {}", not_ready(*.0))]
+    NotReady(Readiness),
     /// The node cannot watch the attribute, or has stopped.
     #[error(transparent)]
     Refused(#[from] CommandError),

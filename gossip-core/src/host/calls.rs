@@ -8,13 +8,13 @@ use core::time::Duration;
 use std::sync::{Mutex, PoisonError};
 
 use super::current::Current;
+use super::gate::Need;
 use super::state::Host;
 use crate::adapter::items::{RequestError, SendError};
 use crate::adapter::placement::Placement;
 use crate::api::command::CommandError;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
-use crate::base::query_id::MAX_QUERY_TIMEOUT;
 use crate::placement::Ring;
 
 /// The first pause before a call is repeated. A new ring usually arrives within it.
@@ -44,7 +44,8 @@ impl Calls {
         payload: Vec<u8>,
         timeout: Duration,
     ) -> Result<Value, RequestError> {
-        let deadline = host.now() + timeout.min(MAX_QUERY_TIMEOUT);
+        let timeout = host.wait_to_send(None, topic, &payload, timeout).await?;
+        let deadline = host.now() + timeout;
         let mut backoff = MIN_CALL_BACKOFF;
         loop {
             let result = match self.owner(host, topic, key) {
@@ -67,10 +68,17 @@ impl Calls {
     }
 
     fn owner(&self, host: &Host, topic: &str, key: &[u8]) -> Result<NodeId, RequestError> {
-        match self.ring(host, topic)?.get().owner(key) {
-            Some(owner) => Ok(owner),
-            None if host.is_running() => Err(RequestError::NoServer),
-            None => Err(SendError::from(CommandError::Stopped).into()),
+        if let Some(owner) = self.ring(host, topic)?.get().owner(key) {
+            return Ok(owner);
+        }
+        let state = host.lock();
+        if !state.is_running() {
+            Err(SendError::from(CommandError::Stopped).into())
+        } else if state.gate.is_met(Need::Map) {
+            Err(RequestError::NoServer)
+        } else {
+            // A server joins the ring only once its node is ready, and it may be on this node.
+            Err(RequestError::NotReady(state.gate.readiness()))
         }
     }
 

@@ -202,6 +202,7 @@ impl Driver {
             Some(now + delay?)
         });
         state.review_offers(now);
+        let query_deadline = state.review_held_queries(now);
         state.wake_consumers();
         state.wake_replication_waits();
         state.waiters.wake(Interest::Change);
@@ -213,6 +214,7 @@ impl Driver {
             state.node.poll_timeout(),
             state.waiters.next_deadline(),
             store_deadline,
+            query_deadline,
             self.seed_deadline,
             self.leave_deadline,
         ];

@@ -88,7 +88,11 @@ impl Replication<'_> {
         if replicas >= peers {
             Ok(replicas)
         } else if state.is_running() {
-            Err(NotReplicated::Yet { replicas, peers })
+            Err(NotReplicated::Yet {
+                replicas,
+                peers,
+                readiness: state.gate.readiness(),
+            })
         } else {
             Err(CommandError::Stopped.into())
         }

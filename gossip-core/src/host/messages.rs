@@ -103,7 +103,13 @@ impl Host {
     /// # Errors
     /// An argument is invalid, or the node refuses the command.
     pub fn send(&self, to: NodeId, topic: &str, payload: Vec<u8>) -> Result<(), SendError> {
-        Ok(self.command(Command::send(to, Key::new(topic)?, Value::new(payload)?))?)
+        let (topic, payload) = (Key::new(topic)?, Value::new(payload)?);
+        let mut state = self.lock();
+        if state.must_hold(Some(to)) {
+            state.node.check_request(&topic, &payload)?;
+            state.check_members()?;
+        }
+        Ok(state.command(Command::send(to, topic, payload))?)
     }
 
     /// Sends an acknowledged message, and waits for its outcome.
@@ -117,7 +123,8 @@ impl Host {
         payload: Vec<u8>,
         timeout: Duration,
     ) -> Result<(), SendError> {
-        let outcome = match self.begin_send(to, topic, payload, timeout) {
+        let left = self.wait_to_send(Some(to), topic, &payload, timeout).await;
+        let outcome = match left.and_then(|left| self.begin_send(to, topic, payload, left)) {
             Ok(wait) => wait.outcome().await,
             Err(error) => Err(error),
         };

@@ -6,6 +6,7 @@ use core::future::poll_fn;
 use core::pin::pin;
 use core::task::Poll;
 
+use super::gate::Need;
 use super::state::{Host, State};
 use super::waiters::Interest;
 use super::waits::Waiter;
@@ -70,11 +71,20 @@ impl<'a> PrefixDeletion<'a> {
 }
 
 impl Host {
-    /// Deletes the keys that start with `prefix`, and returns how many had a readable value.
+    /// Waits until the node is ready, and then runs [`Host::delete_held_prefix`].
+    ///
+    /// # Errors
+    /// As [`Host::command`], or [`CommandError::Left`] if the node leaves before it is ready.
+    pub async fn delete_prefix(&self, prefix: &str) -> Result<usize, CommandError> {
+        self.wait_for(Need::Map).await?;
+        self.delete_held_prefix(prefix).await
+    }
+
+    /// Deletes the keys with a prefix that the node holds, and returns how many had a readable value.
     ///
     /// # Errors
     /// As [`Host::command`].
-    pub async fn delete_prefix(&self, prefix: &str) -> Result<usize, CommandError> {
+    pub async fn delete_held_prefix(&self, prefix: &str) -> Result<usize, CommandError> {
         let waiter = Waiter::new(self, Interest::Change);
         let mut deletion = PrefixDeletion::new(prefix);
         let mut pages = pin!(waiter.until(|state| match deletion.delete_page(state) {

@@ -10,6 +10,7 @@ pub(super) struct RequestCounts {
     answered: AtomicU64,
     abandoned: AtomicU64,
     not_sent: AtomicU64,
+    not_ready: AtomicU64,
     no_server: AtomicU64,
     not_up: AtomicU64,
     refused: AtomicU64,
@@ -43,6 +44,7 @@ impl RequestCounts {
     const fn counter_of(&self, error: &RequestError) -> &AtomicU64 {
         match error {
             RequestError::Send(_) => &self.not_sent,
+            RequestError::NotReady(_) => &self.not_ready,
             RequestError::NoServer => &self.no_server,
             RequestError::Failed(_) => &self.failed,
             RequestError::InvalidAnswer(_) => &self.invalid_answer,
@@ -63,6 +65,7 @@ impl RequestCounts {
             ("answered", &self.answered),
             ("abandoned", &self.abandoned),
             ("not_sent", &self.not_sent),
+            ("not_ready", &self.not_ready),
             ("no_server", &self.no_server),
             ("not_up", &self.not_up),
             ("refused", &self.refused),

@@ -6,7 +6,7 @@ use super::waiters::WaiterId;
 use crate::adapter::items::RequestError;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
-use crate::base::query_id::Ticket;
+use crate::base::query_id::{QueryId, Targets, Ticket};
 use crate::base::time::{Instant, part};
 
 pub(super) type Outcome = Result<Value, RequestError>;
@@ -20,6 +20,16 @@ pub(super) struct Requests {
     pub(super) own: BTreeMap<Ticket, (WaiterId, Instant)>,
     /// Those whose callers have yet to take the outcome.
     pub(super) outcomes: BTreeMap<WaiterId, Outcome>,
+    /// The queries that wait until the node has found its cluster.
+    pub(super) held_queries: BTreeMap<QueryId, HeldQuery>,
+}
+
+#[derive(Debug)]
+pub(super) struct HeldQuery {
+    pub(super) targets: Targets,
+    pub(super) topic: Key,
+    pub(super) payload: Value,
+    pub(super) deadline: Instant,
 }
 
 #[derive(Debug)]
@@ -29,6 +39,7 @@ pub(super) struct NewRequest {
     pub(super) began: Instant,
     pub(super) deadline: Instant,
 }
+
 /// Takes the request that gets a free slot: the oldest, unless it has used a quarter of its timeout.
 ///
 /// Under overload, the oldest is always about to expire. It would be served too late, and so would

@@ -21,7 +21,7 @@ use crate::api::command::{Command, CommandError};
 use crate::api::event::Event;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
-use crate::base::query_id::{AnswerToken, MAX_QUERIES, MAX_QUERY_TIMEOUT, QueryId, Ticket};
+use crate::base::query_id::{AnswerToken, MAX_QUERIES, QueryId, Ticket};
 use crate::base::time::Instant;
 use crate::node::{NoAnswer, Standing, Status};
 
@@ -377,9 +377,11 @@ impl Host {
         payload: Vec<u8>,
         timeout: Duration,
     ) -> Result<Value, RequestError> {
+        let timeout = self
+            .wait_to_send(Some(to), topic, &payload, timeout)
+            .await?;
         let topic = Key::new(topic).map_err(SendError::from)?;
         let payload = Value::new(payload).map_err(SendError::from)?;
-        let timeout = timeout.min(MAX_QUERY_TIMEOUT);
         let waiter = Waiter::new(self, Interest::Item);
         let mut wait = RequestWait::begin(&waiter, to, topic, payload, timeout)?;
         if wait.is_in_node {

@@ -8,6 +8,7 @@ use futures_core::Stream;
 
 use super::blocking::{Blocking, iterable};
 use super::current::Current;
+use super::gate::Need;
 use super::member_views::Selection;
 use super::sources::poll_item;
 use super::state::Host;
@@ -16,7 +17,8 @@ use super::waits::Waiter;
 use crate::adapter::placement::Placement;
 use crate::placement::Ring;
 
-/// The placement ring, at once and then whenever it changes. See `Handle::watch_ring`.
+/// The placement ring once the node has found its cluster, and then whenever it changes. See
+/// `Handle::watch_ring`.
 ///
 /// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
 /// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
@@ -35,7 +37,8 @@ impl RingWatch {
         &self.previous
     }
 
-    /// The current ring, for any task or thread to read.
+    /// The current ring, for any task or thread to read. It is empty until the node has found its
+    /// cluster.
     #[must_use]
     pub fn into_current(self) -> Current<Ring> {
         let ring = self.latest.clone().unwrap_or_else(|| Ring::new([]));
@@ -57,6 +60,9 @@ impl Stream for RingWatch {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Ring>> {
         let sites = ready!(poll_item(&self.waiter, cx.waker(), |state| {
+            if self.latest.is_none() && !state.gate.is_met(Need::Members) {
+                return None;
+            }
             state.member_views.refresh(&state.node, &mut state.waiters);
             state.member_views.take_sites(&state.node, self.waiter.id())
         }));

@@ -15,7 +15,7 @@ use super::consumers::Consumers;
 use super::leases::Leased;
 use super::reply::decode;
 use super::waiters::{WaiterId, Waiters};
-use crate::adapter::items::{Answer, QueryOutcome};
+use crate::adapter::items::{Answer, QueryOutcome, SendError};
 use crate::api::event::Event;
 use crate::api::message::{MessageId, SendFailure};
 use crate::base::identity::NodeId;
@@ -69,6 +69,8 @@ pub(super) struct OpenQuery {
     pub(super) answers: VecDeque<Answer>,
     pub(super) outcome: QueryOutcome,
     pub(super) is_done: bool,
+    /// Why the query was never sent.
+    pub(super) error: Option<SendError>,
 }
 
 #[derive(Debug)]
@@ -155,6 +157,7 @@ impl Router {
             answers: VecDeque::new(),
             outcome: QueryOutcome::default(),
             is_done: false,
+            error: None,
         };
         self.open_queries.insert(query, open);
         node.divert_events();
@@ -162,6 +165,14 @@ impl Router {
 
     pub(super) fn query(&mut self, query: QueryId) -> Option<&mut OpenQuery> {
         self.open_queries.get_mut(&query)
+    }
+
+    /// Ends a query that was held, and cannot be sent.
+    pub(super) fn fail_query(&mut self, query: QueryId, error: SendError, waiters: &mut Waiters) {
+        if let Some(open) = self.open_queries.get_mut(&query) {
+            open.error = Some(error);
+            waiters.wake_one(open.consumer);
+        }
     }
 
     /// Discards a query's answers, and frees its slot in the node if it is still open.

@@ -9,16 +9,18 @@ use futures_core::Stream;
 
 use super::blocking::{Blocking, iterable};
 use super::current::Current;
+use super::gate::Need;
 use super::member_views::Selection;
 use super::reply::encode_value;
+use super::request_table::HeldQuery;
 use super::state::{Host, State};
 use super::waiters::Interest;
 use super::waits::Waiter;
 use crate::adapter::items::{Answer, MemberFilter, Query, QueryOutcome, SendError};
-use crate::api::command::Command;
+use crate::api::command::{Command, CommandError};
 use crate::api::event::Event;
 use crate::base::key_value::{Key, KeyError, Value};
-use crate::base::query_id::{AnswerToken, QueryId, Targets};
+use crate::base::query_id::{AnswerToken, MAX_QUERY_TIMEOUT, QueryId, Targets};
 use crate::node::MemberSnapshot;
 
 /// Returns the item that `take` finds, or the end if there is none and the node has ended.
@@ -63,19 +65,23 @@ impl Drop for Subscription {
     }
 }
 
-/// The list of members, at once and then whenever it changes. See `Handle::watch_members`.
+/// The list of members, and then each change of it. See `Handle::watch_members_where`.
 ///
 /// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
 /// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
 #[derive(Debug)]
-pub struct MemberWatch(Waiter);
+pub struct MemberWatch {
+    waiter: Waiter,
+    /// Whether the next list must wait until the node has found its cluster.
+    is_held: bool,
+}
 
 impl MemberWatch {
-    /// The current list, for any task or thread to read.
+    /// The current list, for any task or thread to read. It is empty until the watch has an item.
     #[must_use]
     pub fn into_current(self) -> Current<Vec<MemberSnapshot>> {
-        self.0.lock().member_views.repeat(self.0.id());
-        self.0.wake_immediately();
+        self.waiter.lock().member_views.repeat(self.waiter.id());
+        self.waiter.wake_immediately();
         Current::of_latest(self, Vec::new())
     }
 }
@@ -92,9 +98,14 @@ impl Stream for MemberWatch {
     type Item = Vec<MemberSnapshot>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        poll_item(&self.0, cx.waker(), |state| {
+        let Self { waiter, is_held } = self.get_mut();
+        poll_item(waiter, cx.waker(), |state| {
+            if *is_held && !state.gate.is_met(Need::Members) {
+                return None;
+            }
+            *is_held = false;
             state.member_views.refresh(&state.node, &mut state.waiters);
-            state.member_views.take(&state.node, self.0.id())
+            state.member_views.take(&state.node, waiter.id())
         })
     }
 }
@@ -103,7 +114,7 @@ iterable!(MemberWatch);
 
 impl Drop for MemberWatch {
     fn drop(&mut self) {
-        self.0.lock().member_views.remove(self.0.id());
+        self.waiter.lock().member_views.remove(self.waiter.id());
     }
 }
 
@@ -148,15 +159,29 @@ impl Drop for Queries {
 pub struct Answers {
     waiter: Waiter,
     query: QueryId,
-    outcome: Option<QueryOutcome>,
+    outcome: Option<Result<QueryOutcome, SendError>>,
 }
 
 impl Answers {
-    /// How the query ended. `None` until the end of the answers has been reached, and also if the
-    /// node was shut down before the query was done.
+    /// How the query ended. `None` until the end of the answers has been reached, and also if there
+    /// is an [`error`](Self::error).
     #[must_use]
     pub const fn outcome(&self) -> Option<&QueryOutcome> {
-        self.outcome.as_ref()
+        match &self.outcome {
+            Some(Ok(outcome)) => Some(outcome),
+            _ => None,
+        }
+    }
+
+    /// Why the answers have ended without an [`outcome`](Self::outcome). With
+    /// [`SendError::NotReady`], the node did not find its cluster in time and asked nobody. It may
+    /// also have left before that, or have been shut down before the query was done.
+    #[must_use]
+    pub const fn error(&self) -> Option<&SendError> {
+        match &self.outcome {
+            Some(Err(error)) => Some(error),
+            _ => None,
+        }
     }
 }
 
@@ -170,15 +195,17 @@ impl Stream for Answers {
             let Some(open) = state.router.query(this.query) else {
                 return Poll::Ready(None);
             };
-            let answer = open.answers.pop_front();
-            if answer.is_none() && !open.is_done && !has_ended {
-                return Poll::Pending;
+            if let Some(answer) = open.answers.pop_front() {
+                return Poll::Ready(Some(answer));
             }
-            if answer.is_none() {
-                this.outcome = open.is_done.then(|| core::mem::take(&mut open.outcome));
-                state.router.close_query(&mut state.node, this.query);
-            }
-            Poll::Ready(answer)
+            this.outcome = Some(match open.error.take() {
+                Some(error) => Err(error),
+                None if open.is_done => Ok(core::mem::take(&mut open.outcome)),
+                None if has_ended => Err(CommandError::Stopped.into()),
+                None => return Poll::Pending,
+            });
+            state.router.close_query(&mut state.node, this.query);
+            Poll::Ready(None)
         })
     }
 }
@@ -188,6 +215,7 @@ iterable!(Answers);
 impl Drop for Answers {
     fn drop(&mut self) {
         let state = &mut *self.waiter.lock();
+        state.requests.held_queries.remove(&self.query);
         state.router.close_query(&mut state.node, self.query);
         state.on_slot_freed();
     }
@@ -222,6 +250,7 @@ impl Host {
     #[must_use]
     pub fn watch_members(&self, filter: MemberFilter) -> MemberWatch {
         let waiter = Waiter::new(self, Interest::Item);
+        let is_held = filter.is_up_only();
         let state = &mut *self.lock();
         (state.member_views).add(
             &state.node,
@@ -229,7 +258,7 @@ impl Host {
             Selection::Members(filter),
             &mut state.waiters,
         );
-        MemberWatch(waiter)
+        MemberWatch { waiter, is_held }
     }
 
     /// Adds a server for the queries of a topic.
@@ -255,7 +284,7 @@ impl Host {
         payload: Vec<u8>,
         timeout: Duration,
     ) -> Result<Answers, SendError> {
-        let (name, payload) = (Key::new(topic)?, Value::new(payload)?);
+        let (topic, payload) = (Key::new(topic)?, Value::new(payload)?);
         let waiter = Waiter::new(self, Interest::Item);
         let id = QueryId(self.lock().router.random_id(waiter.id()));
         // Declared before the guard, because dropping it after an error takes the lock.
@@ -266,13 +295,13 @@ impl Host {
         };
         let state = &mut *self.lock();
         (state.router).open_query(&mut state.node, id, source.waiter.id());
-        state.command(Command::Query {
-            id,
+        let query = HeldQuery {
             targets,
-            name,
+            topic,
             payload,
-            timeout,
-        })?;
+            deadline: state.now() + timeout.min(MAX_QUERY_TIMEOUT),
+        };
+        state.start_or_hold_query(id, query)?;
         Ok(source)
     }
 

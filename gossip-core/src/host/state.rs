@@ -11,6 +11,7 @@ use std::sync::MutexGuard;
 use std::{io, thread};
 
 use super::coalescing::Coalescer;
+use super::gate::{Gate, HasMembers};
 use super::leases::{Lease, Leased, Readers};
 use super::lock::{Caller, PriorityLock};
 use super::member_views::MemberViews;
@@ -39,6 +40,7 @@ pub struct Host {
     pub(super) clock: NodeClock,
     local: SocketAddr,
     pub(super) request_counts: Arc<RequestCounts>,
+    pub(super) has_members: HasMembers,
 }
 
 /// The host's clocks, and the moment from which the node counts time.
@@ -63,6 +65,7 @@ pub(super) struct State {
     /// Mutable access waits for the map reads in progress.
     pub(super) node: Leased<Node>,
     pub(super) phase: Phase,
+    pub(super) gate: Gate,
     /// Whether a handle or the event stream still exists.
     pub(super) has_owner: bool,
     /// Set once the last owner or the event loop has been dropped, which makes the node leave.
@@ -117,9 +120,11 @@ impl Host {
         router: Router,
     ) -> Self {
         let (node, readers) = Leased::new(node);
+        let has_members = HasMembers::default();
         let state = Arc::new(PriorityLock::new(State {
             node,
             phase: Phase::Running,
+            gate: Gate::new(has_members.clone()),
             has_owner: true,
             patience: None,
             is_map_awaited: false,
@@ -155,6 +160,7 @@ impl Host {
             clock,
             local,
             request_counts: Arc::default(),
+            has_members,
         }
     }
 
@@ -339,6 +345,7 @@ impl State {
     pub(super) fn stop(&mut self) {
         if self.is_running() {
             self.phase = Phase::Stopping;
+            self.gate.close(CommandError::Stopped, &mut self.waiters);
             self.request_turn();
             self.waiters.wake(Interest::Change);
             self.wake_replication_waits();
@@ -407,6 +414,9 @@ impl Drop for Guard<'_> {
                 state.request_turn();
             }
             state.route_request_results();
+            state
+                .gate
+                .update(state.node.readiness(), &mut state.waiters);
         }
         self.released = state.waiters.take_released();
     }

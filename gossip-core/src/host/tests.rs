@@ -386,7 +386,7 @@ fn prefix_deletion_waits_for_the_event_loop_and_overtakes_a_faster_writer() {
         written += count;
     };
     write(600);
-    let (mut deletion, wakeups) = (pin!(host.delete_prefix("k")), Arc::default());
+    let (mut deletion, wakeups) = (pin!(host.delete_held_prefix("k")), Arc::default());
     let deleted = (1..10).find_map(|pages| {
         if let Poll::Ready(deleted) = poll(deletion.as_mut(), probe(&host, &wakeups)) {
             return Some(deleted);

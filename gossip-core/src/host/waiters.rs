@@ -20,7 +20,7 @@ pub(super) enum Interest {
     Work,
     /// An event in the node's queue.
     Event,
-    /// An item for one consumer, which is woken by its id.
+    /// An item for one consumer, which is woken by its id. Progress of the join wakes them all.
     Item,
     /// Any turn of the event loop, for conditions that no event reports.
     Change,
@@ -77,7 +77,7 @@ impl Waiters {
         while let Some(key) = self.first_from(*interests.start())
             && interests.contains(&key.0)
         {
-            self.released.to_wake.extend(self.registered.remove(&key));
+            self.wake_registered(key);
         }
     }
 
@@ -89,7 +89,11 @@ impl Waiters {
 
     /// Schedules one waiter for [`Interest::Item`].
     pub(super) fn wake_one(&mut self, id: WaiterId) {
-        let Some(waker) = self.registered.remove(&(Interest::Item, id)) else {
+        self.wake_registered((Interest::Item, id));
+    }
+
+    fn wake_registered(&mut self, (interest, id): (Interest, WaiterId)) {
+        let Some(waker) = self.registered.remove(&(interest, id)) else {
             return;
         };
         if self.immediate.contains(&id) {
@@ -100,8 +104,8 @@ impl Waiters {
         }
     }
 
-    /// Makes [`Self::wake_one`] wake a waiter at once. Otherwise a thread could write and read while
-    /// another one, which has taken the waker, has yet to call it.
+    /// Makes a waiter be woken under the lock. Otherwise a thread could write and read while another
+    /// one, which has taken the waker, has yet to call it.
     pub(super) fn wake_immediately(&mut self, id: WaiterId, interest: Interest) {
         // An earlier waker may be a task's.
         self.deregister(id, interest);

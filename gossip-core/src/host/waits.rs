@@ -8,6 +8,7 @@ use core::time::Duration;
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use super::gate::Need;
 use super::owner::Owner;
 use super::sources::poll_item;
 use super::state::{Guard, Host, Phase, State};
@@ -285,7 +286,7 @@ pub struct AgreementWait<'a> {
 }
 
 impl AgreementWait<'_> {
-    /// Waits until all live members have the same value.
+    /// Waits until the node has found its cluster, and all live members have the same value.
     ///
     /// # Errors
     /// [`NoAgreement::Refused`] if the node leaves or stops.
@@ -297,16 +298,24 @@ impl AgreementWait<'_> {
     /// The result of a wait that has timed out.
     ///
     /// # Errors
-    /// [`NoAgreement::Yet`], unless the wait has just completed.
+    /// [`NoAgreement::Yet`] or [`NoAgreement::NotReady`], unless the wait has just completed.
     pub fn timed_out(&self) -> Result<Option<Value>, NoAgreement> {
         let state = self.host.lock();
-        self.check(&state)
-            .unwrap_or_else(|| Err(NoAgreement::Yet(state.node.agreement(self.key))))
+        if let Some(result) = self.check(&state) {
+            result
+        } else if state.gate.is_met(Need::Members) {
+            Err(NoAgreement::Yet(state.node.agreement(self.key)))
+        } else {
+            Err(NoAgreement::NotReady(state.gate.readiness()))
+        }
     }
 
     fn check(&self, state: &State) -> Option<Result<Option<Value>, NoAgreement>> {
         if !state.is_running() {
             return Some(Err(CommandError::Stopped.into()));
+        }
+        if state.gate.poll(Need::Members).is_pending() {
+            return None;
         }
         Some(agreed(&state.node, self.key)?.map_err(NoAgreement::from))
     }

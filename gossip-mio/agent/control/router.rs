@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use gossip_mio::NotStored;
+use gossip_mio::gossip_core::host::complete;
 use gossip_mio::gossip_core::{
     self, Command, CommandError, Key, MAX_MAP_VALUE, Name, Node, NodeId, Policy, QueryId,
 };
@@ -363,7 +364,8 @@ impl Control {
             let sentence = r#"an empty prefix would delete every key: confirm with "all":true"#;
             return Err(wrong(sentence));
         }
-        let deleted = self.handle.delete_prefix(&prefix);
+        // `check_synced` has let the request pass, so it must not wait for the map again.
+        let deleted = complete(self.handle.host().delete_held_prefix(&prefix));
         let partly = |error| Refusal::from(error).after("some keys may have been deleted");
         let deleted = deleted.map_err(partly)?;
         self.flush_within(BULK_FLUSH_TIMEOUT)?;

@@ -80,7 +80,7 @@ fn a_wait_times_out_although_the_next_node_timer_is_later() {
     // A node that is still joining has no agreement.
     let key = Key::new("schema").unwrap();
     let late = block_on(a.wait_agreement(&key, limit));
-    assert!(matches!(late, Err(NoAgreement::Yet(_))), "{late:?}");
+    assert!(matches!(late, Err(NoAgreement::NotReady(_))), "{late:?}");
     // Without the wait, it would sleep for seven seconds.
     assert!((limit..Duration::from_secs(5)).contains(&began.elapsed()));
 }

@@ -13,6 +13,10 @@ use crate::{
 /// # Joining
 ///
 /// Serve requests once [`wait_ready`](Self::wait_ready) succeeds.
+///
+/// Calls, requests, queries, agreement, ring watches and prefix deletes wait by themselves until the
+/// node [has found its cluster](Readiness::has_joined). Methods that return at once, such as
+/// [`members`](Self::members) and [`map().get`](crate::MapView::get), show what the node has so far.
 impl Handle {
     /// Waits until the node has joined its cluster and has the shared map. See
     /// [`Handle::readiness`].

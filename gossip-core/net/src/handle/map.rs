@@ -35,12 +35,16 @@ impl Handle {
     /// Deletes the map keys that start with `prefix`, and returns how many had a value. An
     /// empty prefix deletes every key. Unresolved siblings are deleted too.
     ///
+    /// It first waits until the node is [ready](Handle::readiness), without a timeout. To limit
+    /// that wait, and to learn its cause, call [`Handle::wait_ready`] first.
+    ///
     /// **This is not atomic.** Keys are deleted in order, a few hundred at a time, and the node
     /// runs in between. Readers can see a partial result, and a key that is written meanwhile
     /// may or may not be deleted. Keys that this node has not received are unaffected.
     ///
     /// # Errors
-    /// As [`Handle::command`]. The keys deleted so far stay deleted.
+    /// As [`Handle::command`], or [`CommandError::Left`] if the node leaves before it is ready. The
+    /// keys deleted so far stay deleted.
     #[doc(alias = "clear", alias = "delete_range")]
     pub async fn delete_prefix(&self, prefix: &str) -> Result<usize, CommandError> {
         self.owner.delete_prefix(prefix).await

@@ -40,6 +40,9 @@ impl Handle {
 
     /// Like [`Handle::watch_members`], for the members that match a filter, such as
     /// `MemberFilter::up().attribute("role", "db")`. Changes of other members do not wake it.
+    ///
+    /// With [`MemberFilter::up`], the first list waits until the node
+    /// [has found its cluster](crate::Readiness::has_joined).
     #[must_use]
     pub fn watch_members_where(&self, filter: MemberFilter) -> MemberWatch {
         self.owner.watch_members(filter)
@@ -69,6 +72,7 @@ impl Handle {
     /// `None` if none of them has the attribute.
     ///
     /// The value can differ from the one that this node set, if it was changed in the meantime.
+    /// A node that has not [found its cluster](crate::Readiness::has_joined) reports no agreement.
     ///
     /// # Errors
     /// [`NoAgreement`] holds each member's value if `timeout` elapses, or
@@ -107,8 +111,9 @@ impl Handle {
     /// The placement ring of the members that are up and match a [`MemberFilter`]. A [`Placement`]
     /// adds zones and weights. [`owner_of`](Ring::owner_of) gives the member that owns a key.
     ///
-    /// Each call builds a ring, in O(n log n). To look up many keys, keep
-    /// `watch_ring(..).into_current()`.
+    /// Each call builds a ring, in O(n log n), from the members that the node knows so far. To look
+    /// up many keys, keep `watch_ring(..).into_current()`, which is empty until the node has found
+    /// its cluster.
     #[must_use]
     pub fn ring(&self, placement: impl Into<Placement>) -> Ring {
         self.owner.ring(&placement.into())
@@ -116,7 +121,8 @@ impl Handle {
 
     /// Watches [`Handle::ring`]: yields the current ring, and then the latest one whenever it
     /// differs. A slow consumer skips intermediate rings. [`RingWatch::previous`] has the ring
-    /// before the change.
+    /// before the change. The first ring waits until the node
+    /// [has found its cluster](crate::Readiness::has_joined).
     ///
     /// Nodes learn of a change at different times, so a key can briefly have two owners or
     /// none. See [`placement`](gossip_core::placement).

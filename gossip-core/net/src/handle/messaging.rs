@@ -14,6 +14,10 @@ use crate::{
 ///
 /// Use [`request`](Self::request) for one answer, [`query`](Self::query) for several, and
 /// [`send_acked`](Self::send_acked) for a confirmation only.
+///
+/// Until the node [has found its cluster](crate::Readiness::has_joined), these three wait for that
+/// within their timeout, and then fail with `NotReady`. A request or a message to this node itself
+/// does not wait.
 impl Handle {
     /// Sends a request to one member and returns its answer. The member serves it with
     /// [`Handle::queries`] and [`Handle::answer`], even if it is this node. It may also
@@ -52,6 +56,9 @@ impl Handle {
     /// The answers end when every target has responded or is gone, or after `timeout`, which is
     /// at most one minute. [`Answers::outcome`] then lists the targets that did not answer.
     /// Dropping the answers cancels the query. It causes no events on this node.
+    ///
+    /// If the node does not find its cluster within `timeout`, the answers end without an outcome,
+    /// and [`Answers::error`] says why.
     ///
     /// # Errors
     /// [`SendError`] if the topic or payload is invalid, too many queries are
@@ -124,7 +131,8 @@ impl Handle {
     /// # Errors
     /// [`SendError`] if the topic or payload is invalid, the member is not up
     /// or runs a version without messages, too many messages are pending, or the node has
-    /// stopped.
+    /// stopped. It never waits: [`SendError::NotReady`] means that the node has not found its
+    /// cluster.
     #[doc(alias = "send_to")]
     pub fn send(
         &self,

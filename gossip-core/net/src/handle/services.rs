@@ -28,6 +28,9 @@ impl Handle {
     /// topic, and returns its answer. That may be this node. The key only selects the member, and is
     /// not sent.
     ///
+    /// The call first waits, within `timeout`, until the node
+    /// [has found its cluster](crate::Readiness::has_joined).
+    ///
     /// While the topic has no server, or the owner certainly has not served the request, the call is
     /// repeated with the current owner until `timeout`, which is at most one minute. It is therefore
     /// served at most once, like a [`request`](Handle::request). If the owner crashes, the calls that
