@@ -216,6 +216,8 @@ pub use crate::json::JsonError;
 #[cfg(feature = "unstable")]
 #[doc(hidden)]
 pub use crate::model::replica;
+#[cfg(feature = "store")]
+pub use crate::node::StoreSummary;
 // For the agent's config file. Exempt from the compatibility promise.
 #[cfg(feature = "serde")]
 #[doc(hidden)]

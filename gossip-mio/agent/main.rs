@@ -108,6 +108,10 @@ fn main() -> ExitCode {
 fn fail(failure: &Failure) -> ExitCode {
     let (code, sentence) = match failure {
         Failure::Usage(sentence) => (2, sentence),
+        Failure::Choice([first, second]) => {
+            report::print_diagnostic("error", first);
+            (2, second)
+        }
         Failure::Runtime(sentence) => (1, sentence),
         Failure::NoAgent(sentence) => (3, sentence),
         Failure::Unmet(sentence) => (4, sentence),

@@ -86,8 +86,9 @@ pub(super) mod config {
     use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
     use serde_json::{Map, Value};
 
-    /// The one setting that the core's own form lacks.
+    // The settings that the core's own form lacks.
     const DIAGNOSTICS: &str = "answer_diagnostics";
+    const FORMER_KEY: &str = "former_key";
 
     pub(in crate::swarm) fn serialize<S: Serializer>(
         config: &Config,
@@ -111,16 +112,19 @@ pub(super) mod config {
     ) -> Result<Config, D::Error> {
         let mut fields = Map::deserialize(from)?;
         let diagnostics = fields.remove(DIAGNOSTICS);
+        let former_key = fields.remove(FORMER_KEY).unwrap_or_default();
         let mut config = Config::deserialize(Value::Object(fields)).map_err(de::Error::custom)?;
         if let Some(value) = diagnostics {
             config.answer_diagnostics = bool::deserialize(value).map_err(de::Error::custom)?;
         }
+        config.former_key = Option::deserialize(former_key).map_err(de::Error::custom)?;
         Ok(config)
     }
 
     fn table(config: &Config) -> serde_json::Result<Map<String, Value>> {
         let mut fields = Map::deserialize(serde_json::to_value(config)?)?;
         fields.insert(DIAGNOSTICS.to_owned(), config.answer_diagnostics.into());
+        fields.insert(FORMER_KEY.to_owned(), config.former_key.into());
         Ok(fields)
     }
 }

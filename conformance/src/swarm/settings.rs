@@ -125,6 +125,7 @@ pub(super) fn vary(seed: u64, config: &mut Config, hosts: usize) {
     config.compression = *choose(&mut v.rng, &settings);
     v.vary(&mut config.large_datagrams, &[false]);
     config.trust_refusals = chance(&mut v.rng, 0.7);
+    v.vary(&mut config.former_key, &[Some(1)]);
 }
 
 pub(super) fn name_of(host: usize) -> gossip_core::Name {

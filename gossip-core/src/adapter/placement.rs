@@ -4,11 +4,9 @@ use alloc::format;
 use alloc::string::String;
 
 use super::items::MemberFilter;
+use crate::base::key_value::OFFER_PREFIX;
 use crate::node::{Member, Status};
 use crate::placement::Site;
-
-/// The start of the attributes by which a node offers topics. The value is its weight.
-pub(crate) const OFFER_PREFIX: &str = "gossip/serves/";
 
 pub(crate) fn offer_attribute(topic: &str) -> String {
     format!("{OFFER_PREFIX}{topic}")

@@ -16,7 +16,7 @@ use crate::api::seed::{SeedError, SeedList};
 use crate::api::store::RestoreError;
 use crate::base::identity::{Identity, IdentityError};
 use crate::base::time::{Instant, UnixTime};
-use crate::node::Node;
+use crate::node::{Node, Setup};
 
 /// The settings for starting a node with an adapter. Create them with [`Config::new`], then change
 /// fields as needed. The protocol's own settings are in [`Config::node`].
@@ -205,7 +205,13 @@ impl Config {
         records: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Node, SpawnError> {
         let (settings, identity) = self.parts(local)?;
-        let mut node = Node::restore(settings, identity, random, Instant::ORIGIN, wall, records)?;
+        let setup = Setup {
+            config: settings,
+            identity,
+            bind: self.bind,
+            seeds: self.seeds()?,
+        };
+        let mut node = Node::restore_with(setup, random, Instant::ORIGIN, wall, records)?;
         node.forget_members_if_moved(self.bind);
         self.prepare(&mut node)?;
         Ok(node)

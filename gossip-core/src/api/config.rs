@@ -385,6 +385,15 @@ pub struct Config {
     /// [`Encryption::Require`](crate::Encryption::Require).
     #[cfg(feature = "encryption")]
     pub encryption: crate::Encryption,
+    /// The fingerprint of a key that this cluster used before. It lets the node keep a store that
+    /// last ran with this key, although all keys and seeds have changed since.
+    /// [`RestoreError::OtherCluster`](crate::RestoreError::OtherCluster) names the value.
+    ///
+    /// One run is enough, and the setting has no effect on any other store. Never set it for a
+    /// store of another cluster, whose values would replace this cluster's. A program's settings
+    /// file cannot set it. Default `None`.
+    #[cfg(feature = "store")]
+    pub former_key: Option<u32>,
 }
 
 #[cfg(feature = "compression")]
@@ -476,6 +485,8 @@ impl Config {
             keys: Vec::new(),
             #[cfg(feature = "encryption")]
             encryption: crate::Encryption::Require,
+            #[cfg(feature = "store")]
+            former_key: None,
         }
     }
 }

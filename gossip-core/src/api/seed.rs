@@ -180,6 +180,13 @@ impl SeedList {
         names.collect()
     }
 
+    /// Each name with its latest addresses.
+    #[cfg(feature = "store")]
+    pub(crate) fn named_addresses(&self) -> impl Iterator<Item = (&str, &[SocketAddr])> {
+        let entries = self.entries.iter();
+        entries.filter_map(|entry| Some((entry.name.as_deref()?, entry.addresses.as_slice())))
+    }
+
     /// Records the addresses of a name, in the given order.
     ///
     /// Addresses of a family that a socket bound to `local` cannot reach are dropped. A socket

@@ -16,7 +16,7 @@
 //!
 //! | Key | Value | Purpose |
 //! |---|---|---|
-//! | `Format` | format version, names, peak size and whether the map was synced | rejecting another node's store; expiry |
+//! | `Format` | format version, names, peak size, whether the map was synced, and hashes of the keys and seeds | rejecting the store of another node or cluster; expiry |
 //! | `Stamp` | the latest stamp | monotonic generations and stamps, even if the clock went back |
 //! | `Attributes` | the attributes set by the application | advertising them from the start |
 //! | `Member`, by id | the member's address | finding the cluster if no seed responds |
@@ -265,6 +265,18 @@ pub enum RestoreError {
         name: String,
         /// That node's cluster.
         cluster: String,
+    },
+    /// The store has data and last ran with keys, but none of those keys and none of its seeds is
+    /// configured. If it is another cluster's, its values would replace those of this one.
+    ///
+    /// The store is unchanged. To keep it, set [`Config::former_key`](crate::Config::former_key).
+    #[error(
+        "the store last ran with other keys and other seeds: if this is still the same cluster, keep it by setting `former_key` to `Some({key:#010x})` in the node's config\nif the node has moved to another cluster, discard the store by deleting its file"
+    )]
+    #[non_exhaustive]
+    OtherCluster {
+        /// The fingerprint of a key that the store last ran with.
+        key: u32,
     },
     /// A record is malformed or contradicts another. The map can still be fetched from peers,
     /// unless all of them have stopped.

@@ -17,6 +17,10 @@ pub const MAX_KEY: usize = 64;
 /// [`MAX_MAP_VALUE`].
 pub const MAX_VALUE: usize = 1024;
 
+/// The start of the attributes by which a host offers topics. The value is its weight.
+#[cfg(feature = "store")]
+pub(crate) const OFFER_PREFIX: &str = "gossip/serves/";
+
 /// The maximum length of a map key in bytes.
 pub const MAX_MAP_KEY: usize = 512;
 

@@ -11,10 +11,9 @@ use alloc::vec::Vec;
 
 use super::router::Router;
 use super::state::State;
-use crate::adapter::placement::OFFER_PREFIX;
 use crate::adapter::write_error::WriteError;
 use crate::api::command::{Command, CommandError};
-use crate::base::key_value::{Key, Value};
+use crate::base::key_value::{Key, OFFER_PREFIX, Value};
 use crate::base::time::Instant;
 use crate::node::{Node, Readiness};
 

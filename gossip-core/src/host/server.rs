@@ -13,10 +13,10 @@ use super::blocking::iterable;
 use super::reply::{encode_error, encode_value};
 use super::sources::Queries;
 use super::state::Host;
-use crate::adapter::placement::{OFFER_PREFIX, offer_attribute};
+use crate::adapter::placement::offer_attribute;
 use crate::adapter::write_error::WriteError;
 use crate::base::identity::NodeId;
-use crate::base::key_value::{Key, MAX_KEY, Value};
+use crate::base::key_value::{Key, MAX_KEY, OFFER_PREFIX, Value};
 use crate::base::query_id::AnswerToken;
 
 /// Decodes a request, or says why it is invalid.

@@ -192,6 +192,8 @@ impl Node {
             Command::ForgetDown => self.forget_down(),
             Command::SetAddress { address } => self.set_address(address),
             Command::SetSeeds { seeds } => {
+                #[cfg(feature = "store")]
+                self.review_affiliation();
                 self.set_seeds(seeds);
                 Ok(())
             }

@@ -49,12 +49,24 @@ impl Node {
         from: SocketAddr,
         datagram: Datagram<'_>,
         budget: MemoryBudget,
-        Seal { to, sequence, len }: Seal,
+        seal: Seal,
     ) {
+        let Seal {
+            to, sequence, len, ..
+        } = seal;
         if !self.keys.is_for_this_node(to) {
             return self.on_misaddressed(from, &datagram, to);
         }
         let sender = datagram.sender;
+        #[cfg(feature = "store")]
+        if let Some(stored) = &mut self.stored
+            && sender.id != self.env.own_id
+        {
+            let mut fingerprints = self.framing.keyring.fingerprints();
+            stored
+                .affiliation
+                .on_key_used(seal.key, || fingerprints.nth(seal.key.into()));
+        }
         match self.record_arrival(from, &datagram, sequence, len) {
             None => {
                 let has_echoed = self.echoes(from, &datagram);
@@ -215,15 +227,21 @@ impl Node {
             self.shared_map.stop_compressing();
         }
         self.keys.mismatch = None;
+        #[cfg(feature = "store")]
+        self.review_affiliation();
         self.framing.keyring.add(key).map_err(refused)
     }
 
     pub(super) fn use_key(&mut self, key: &SecretKey) -> Result<(), CommandError> {
+        #[cfg(feature = "store")]
+        self.review_affiliation();
         self.framing.keyring.make_primary(key).map_err(refused)
     }
 
     pub(super) fn remove_key(&mut self, key: &SecretKey) -> Result<(), CommandError> {
         self.keys.mismatch = None;
+        #[cfg(feature = "store")]
+        self.review_affiliation();
         self.framing.keyring.remove(key).map_err(refused)
     }
 

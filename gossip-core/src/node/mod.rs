@@ -38,7 +38,7 @@
 //! | `keys`, `addressees` | keys and replay protection (feature `encryption`) |
 //! | `rejections`, `rejection_log` | the senders of rejected datagrams (feature `std`) |
 //! | `hosting`, `hosted_queries` | the host's interface: subscriptions, watches, claimed messages and requests (feature `std`) |
-//! | `storing`, `stored` | state that survives a restart (feature `store`) |
+//! | `storing`, `stored`, `store_summary`, `affiliation` | state that survives a restart, and the cluster that it belongs to (feature `store`) |
 //!
 //! # Invariants
 //!
@@ -72,6 +72,9 @@ mod map;
 
 #[cfg(feature = "store")]
 mod storing;
+
+#[cfg(feature = "store")]
+mod affiliation;
 
 #[cfg(any(feature = "map", feature = "broadcast-channel"))]
 mod confirming;
@@ -139,6 +142,8 @@ mod rejection_log;
 mod settle;
 mod snapshot;
 #[cfg(feature = "store")]
+mod store_summary;
+#[cfg(feature = "store")]
 mod stored;
 #[cfg(all(feature = "store", feature = "map"))]
 mod stored_peak;
@@ -165,6 +170,10 @@ pub use rejection_log::{MAX_REJECTED_SENDERS, RejectReason, Rejection};
 pub use snapshot::MemberSnapshot;
 #[cfg(feature = "map")]
 pub use state_watcher::{StateChange, StateUpdate, StateWatcher};
+#[cfg(feature = "store")]
+pub use store_summary::StoreSummary;
+#[cfg(feature = "std")]
+pub(crate) use storing::Setup;
 pub use view::{Member, Status, Vote};
 #[cfg(feature = "std")]
 pub(crate) use {

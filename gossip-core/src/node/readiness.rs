@@ -100,6 +100,10 @@ impl Node {
     }
 
     pub(crate) fn record_seed_names(&mut self, list: &SeedList) {
+        #[cfg(feature = "store")]
+        if let Some(stored) = &mut self.stored {
+            stored.affiliation.on_seed_names(list);
+        }
         self.env.config.seeds_to_come |= !list.names().is_empty();
         if self.local.on_seed_list(list) {
             // The names that were to provide the seeds have been withdrawn.

@@ -5,17 +5,18 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+use super::affiliation::{Affiliation, Start, Tracker};
 #[cfg(feature = "map")]
 use super::stored_peak::StoredPeak;
 use crate::api::config::Config;
 use crate::api::store::{Damaged, FORMAT, RecordKey, RestoreError};
 use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, Identity, NodeId};
-use crate::base::key_value::Key;
+use crate::base::key_value::{Key, OFFER_PREFIX, Value};
 use crate::base::time::Instant;
 use crate::model::member_log::attribute::decode_address;
 #[cfg(feature = "map")]
-use crate::model::replica::StoredReplica;
+use crate::model::replica::{StoredReplica, Write};
 
 /// What the store holds apart from the map, for detecting changes.
 #[derive(Debug, Default)]
@@ -25,6 +26,12 @@ pub(super) struct Stored {
     pub(super) configured: Vec<Key>,
     /// The format in the `Format` record, which also names the owner, once that is written.
     pub(super) format: Option<u8>,
+    /// The cluster's keys and seeds, which are part of the `Format` record.
+    pub(super) affiliation: Tracker,
+    /// Whether the store was another cluster's and had no data, so that the node has ignored it.
+    pub(super) is_reset: bool,
+    /// The records of such a store, until a batch has removed them.
+    pub(super) obsolete: Vec<RecordKey>,
     /// The former size of the cluster, which is part of the `Format` record.
     #[cfg(feature = "map")]
     pub(super) peak: StoredPeak,
@@ -58,6 +65,10 @@ pub(super) struct Records {
     pub(super) stored: Stored,
     #[cfg(feature = "map")]
     pub(super) replica: StoredReplica,
+    affiliation: Option<Affiliation>,
+    has_data: bool,
+    /// The keys of all records but the stamp, unless the store has data.
+    keys: Vec<RecordKey>,
 }
 
 impl Records {
@@ -68,27 +79,31 @@ impl Records {
     ) -> Result<Self, RestoreError> {
         let mut read = Self::default();
         let mut is_empty = true;
+        let mut affiliation = Vec::new();
         #[cfg(feature = "map")]
         let (mut synced_flag, mut has_writes) = (None, false);
         for (key, value) in records {
             is_empty = false;
             let value = value.as_ref();
             let key = RecordKey::decode(key.as_ref()).ok_or(Damaged)?;
+            read.has_data = read.has_data || is_data(key, value)?;
+            if !read.has_data && key != RecordKey::Stamp {
+                read.keys.push(key);
+            }
             match key {
                 RecordKey::Format => {
-                    let (format, mut rest) = check_owner(config, identity, value)?;
-                    read.stored.format = Some(format);
-                    skip_member_list(&mut rest)?;
+                    let record = FormatRecord::decode(value)?;
+                    record.check_owner(config, identity)?;
+                    read.stored.format = Some(record.format);
+                    affiliation = record.affiliation()?.to_vec();
                     #[cfg(feature = "map")]
                     {
-                        (read.stored.peak, rest) = StoredPeak::decode(rest)?;
+                        let (peak, rest) = StoredPeak::decode(record.rest)?;
+                        read.stored.peak = peak;
                         synced_flag = rest.first().map(|flag| *flag != 0);
                     }
                 }
-                RecordKey::Stamp => {
-                    let bits = value.try_into().map_err(|_| Damaged)?;
-                    read.stored.stamp = Stamp::from_bits(u64::from_be_bytes(bits));
-                }
+                RecordKey::Stamp => read.stored.stamp = decode_stamp(value)?,
                 RecordKey::Attributes => read.stored.attributes = value.to_vec(),
                 RecordKey::Member(id) => {
                     let address = decode_address(value).ok_or(Damaged)?;
@@ -112,8 +127,78 @@ impl Records {
             read.stored.is_synced = synced_flag.unwrap_or(has_writes);
             read.stored.was_restored_synced = read.stored.is_synced;
         }
+        read.affiliation = Affiliation::decode(&affiliation, read.stored.stamp)?;
         Ok(read)
     }
+
+    /// Checks that the store does not enter another cluster (rule K6a). If it has no data to bring
+    /// there, forgets its members and logs instead.
+    pub(super) fn check_cluster(
+        &mut self,
+        start: Start,
+        former_key: Option<u32>,
+    ) -> Result<(), RestoreError> {
+        let Some(recorded) = self.affiliation.take() else {
+            self.stored.affiliation = Tracker::trusting(start);
+            return Ok(());
+        };
+        if recorded.continues_in(&start) {
+            let has_members = self.stored.addresses.len() > 1;
+            self.stored.affiliation = Tracker::continuing(recorded, start, has_members);
+            return Ok(());
+        }
+        let is_confirmed = former_key.is_some_and(|key| recorded.keys.contains(&key));
+        if !is_confirmed {
+            if self.has_data {
+                let key = recorded.keys.first().copied().unwrap_or_default();
+                return Err(RestoreError::OtherCluster { key });
+            }
+            let earlier = core::mem::take(self);
+            self.stored.stamp = earlier.stored.stamp;
+            self.stored.obsolete = earlier.keys;
+            self.stored.is_reset = true;
+        }
+        self.stored.affiliation = Tracker::trusting(start);
+        // The next batch must replace the record, even if the node has no keys now.
+        self.stored.affiliation.recorded = Some(recorded);
+        Ok(())
+    }
+}
+
+/// Whether a record holds something that the node would bring into its cluster: a write to the
+/// shared map, which may be a delete, or an attribute.
+pub(super) fn is_data(key: RecordKey, value: &[u8]) -> Result<bool, Damaged> {
+    Ok(match key {
+        RecordKey::Attributes => {
+            let attributes = decode_attributes(value)?;
+            let mut keys = attributes.iter().map(|(key, _)| key.as_str());
+            keys.any(|key| !key.starts_with(OFFER_PREFIX))
+        }
+        #[cfg(feature = "map")]
+        RecordKey::Write(..) => Write::has_shared_key(value),
+        #[cfg(not(feature = "map"))]
+        RecordKey::Write(..) => true,
+        _ => false,
+    })
+}
+
+pub(super) fn decode_stamp(value: &[u8]) -> Result<Stamp, Damaged> {
+    let bits = value.try_into().map_err(|_| Damaged)?;
+    Ok(Stamp::from_bits(u64::from_be_bytes(bits)))
+}
+
+/// Decodes the `Attributes` record.
+pub(super) fn decode_attributes(mut bytes: &[u8]) -> Result<Vec<(Key, Value)>, Damaged> {
+    let mut attributes = Vec::new();
+    while !bytes.is_empty() {
+        let ((key, value), rest): ((&str, &[u8]), _) =
+            postcard::take_from_bytes(bytes).map_err(|_| Damaged)?;
+        bytes = rest;
+        let key = Key::short(key).ok_or(Damaged)?;
+        let value = Value::small(value).ok_or(Damaged)?;
+        attributes.push((key, value));
+    }
+    Ok(attributes)
 }
 
 /// Advances `bytes` past the list of members that releases up to 0.11.0 may have stored, if there
@@ -129,24 +214,48 @@ fn skip_member_list(bytes: &mut &[u8]) -> Result<(), Damaged> {
     Ok(())
 }
 
-/// Checks that a store belongs to this node and has a supported format. Returns that, and the rest
-/// of the record.
-fn check_owner<'a>(
-    config: &Config,
-    identity: &Identity,
-    value: &'a [u8],
-) -> Result<(u8, &'a [u8]), RestoreError> {
-    let (format, owner) = value.split_first().ok_or(Damaged)?;
-    if *format > FORMAT {
-        return Err(RestoreError::Later(*format));
+/// The `Format` record.
+pub(super) struct FormatRecord<'a> {
+    format: u8,
+    pub(super) name: &'a str,
+    pub(super) cluster: &'a str,
+    /// The peak size, the flag of a synced map and the affiliation, as far as they are present.
+    rest: &'a [u8],
+}
+
+impl<'a> FormatRecord<'a> {
+    pub(super) fn decode(value: &'a [u8]) -> Result<Self, RestoreError> {
+        let (format, owner) = value.split_first().ok_or(Damaged)?;
+        if *format > FORMAT {
+            return Err(RestoreError::Later(*format));
+        }
+        let ((name, cluster), mut rest) = postcard::take_from_bytes(owner).map_err(|_| Damaged)?;
+        skip_member_list(&mut rest)?;
+        Ok(Self {
+            format: *format,
+            name,
+            cluster,
+            rest,
+        })
     }
-    let ((name, cluster), rest): ((&str, &str), _) =
-        postcard::take_from_bytes(owner).map_err(|_| Damaged)?;
-    if name != identity.name().as_str() || cluster != config.cluster {
-        return Err(RestoreError::Foreign {
-            name: name.to_string(),
-            cluster: cluster.to_string(),
-        });
+
+    /// The encoded [`Affiliation`], which is empty if the record has none.
+    pub(super) fn affiliation(&self) -> Result<&'a [u8], Damaged> {
+        if self.rest.is_empty() {
+            return Ok(self.rest);
+        }
+        let (_peak, rest) =
+            postcard::take_from_bytes::<(u64, u64, u64)>(self.rest).map_err(|_| Damaged)?;
+        Ok(rest.get(1..).unwrap_or_default())
     }
-    Ok((*format, rest))
+
+    fn check_owner(&self, config: &Config, identity: &Identity) -> Result<(), RestoreError> {
+        if self.name == identity.name().as_str() && self.cluster == config.cluster {
+            return Ok(());
+        }
+        Err(RestoreError::Foreign {
+            name: self.name.to_string(),
+            cluster: self.cluster.to_string(),
+        })
+    }
 }

@@ -5,13 +5,14 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use super::affiliation::{self, Start};
 use super::machine::Node;
-use super::stored::{Records, Stored};
+use super::stored::{Records, Stored, decode_attributes};
 use crate::api::config::Config;
-use crate::api::store::{Damaged, FORMAT, RecordKey, RestoreError, StoreBatch};
+use crate::api::seed::SeedList;
+use crate::api::store::{FORMAT, RecordKey, RestoreError, StoreBatch};
 use crate::base::codec;
 use crate::base::identity::{Identity, NodeId};
-use crate::base::key_value::{Key, Value};
 use crate::base::rng::below;
 use crate::base::time::{Instant, UnixTime};
 use crate::model::member_log::attribute::{encode_address, user_key};
@@ -28,12 +29,28 @@ const ADDRESS_SCAN_INTERVALS: u32 = 10;
 const MAX_UNSEEN_STORED_MEMBERS: usize = 64;
 
 /// The lowest port that Linux, macOS and Windows pick for a socket that is bound to port 0.
-#[cfg(feature = "std")]
 const MIN_EPHEMERAL_PORT: u16 = 32_768;
 
 /// The size from which delaying a batch costs memory and saves little.
 #[cfg(feature = "map")]
 const URGENT_BATCH_BYTES: usize = 4 << 20;
+
+/// The settings of a node that is to be restored.
+pub(crate) struct Setup {
+    pub(crate) config: Config,
+    pub(crate) identity: Identity,
+    /// The configured address, whose port is 0 if the system picks one.
+    pub(crate) bind: SocketAddr,
+    /// The seeds with their names, which `config` lacks.
+    pub(crate) seeds: SeedList,
+}
+
+/// Whether a node has changed its address, apart from a port that the system picks at each start.
+fn has_moved(old: SocketAddr, new: SocketAddr, bind: SocketAddr) -> bool {
+    let is_port_picked_again = bind.port() == 0 && old.port() >= MIN_EPHEMERAL_PORT;
+    let keeps_port = old.port() == new.port() || is_port_picked_again;
+    old.ip().to_canonical() != new.ip().to_canonical() || !keeps_port
+}
 
 /// # Persistence
 impl Node {
@@ -49,30 +66,62 @@ impl Node {
     /// - The stored map does not make the node [ready](Self::readiness), because the cluster may
     ///   have moved on. It needs another member, unless it may start a cluster. Until then, see
     ///   `Node::has_cluster_map`.
+    /// - A store stays with its cluster. If the node last ran with keys, one of those keys or one
+    ///   of its seeds must still be configured. See [`RestoreError::OtherCluster`].
     ///
     /// O(n log n) in the number of records.
     ///
     /// # Errors
     /// [`RestoreError`] if the configuration is invalid or the store cannot be used.
     pub fn restore<K: AsRef<[u8]>, V: AsRef<[u8]>>(
-        mut config: Config,
+        config: Config,
         identity: Identity,
         seed: [u8; 32],
         now: Instant,
         wall: UnixTime,
         records: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Self, RestoreError> {
+        let setup = Setup {
+            config,
+            bind: identity.address(),
+            identity,
+            seeds: SeedList::default(),
+        };
+        Self::restore_with(setup, seed, now, wall, records)
+    }
+
+    /// As [`restore`](Self::restore), with what only an adapter knows.
+    pub(crate) fn restore_with<K: AsRef<[u8]>, V: AsRef<[u8]>>(
+        setup: Setup,
+        seed: [u8; 32],
+        now: Instant,
+        wall: UnixTime,
+        records: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Self, RestoreError> {
+        let Setup {
+            mut config,
+            identity,
+            bind,
+            seeds,
+        } = setup;
+        let mut records = Records::read(&config, &identity, records)?;
+        let own = identity.address();
+        let old = records.stored.addresses.get(&identity.id());
+        let has_moved = old.is_some_and(|old| has_moved(*old, own, bind));
+        let start = Start::new(&config, &seeds, own, has_moved);
+        records.check_cluster(start, config.former_key)?;
         let Records {
             mut stored,
             #[cfg(feature = "map")]
             replica,
-        } = Records::read(&config, &identity, records)?;
+            ..
+        } = records;
         stored.configured = config
             .attributes
             .iter()
             .map(|(key, _)| key.clone())
             .collect();
-        let mut attributes = read_attributes(&stored.attributes)?;
+        let mut attributes = decode_attributes(&stored.attributes)?;
         attributes.retain(|(key, _)| !stored.configured.contains(key));
         let should_contact = |(id, at): &(NodeId, SocketAddr)| {
             let is_own = *id == identity.id() || *at == identity.address();
@@ -125,10 +174,7 @@ impl Node {
             return;
         };
         let has_seeds = !config.seeds.is_empty() || config.seeds_to_come;
-        let is_port_picked_again = bind.port() == 0 && old.port() >= MIN_EPHEMERAL_PORT;
-        let keeps_port = old.port() == new.port() || is_port_picked_again;
-        let has_moved = old.ip().to_canonical() != new.ip().to_canonical() || !keeps_port;
-        if has_moved && !has_seeds && stored.addresses.len() > 1 {
+        if has_moved(old, new, bind) && !has_seeds && stored.addresses.len() > 1 {
             for id in stored.addresses.keys() {
                 self.removal.removed_addresses.forget(*id);
             }
@@ -145,6 +191,13 @@ impl Node {
         self.stored.as_ref()?.moved_from
     }
 
+    /// Whether this node has started as if its store were empty, because that had no data and
+    /// belonged to [another cluster](RestoreError::OtherCluster).
+    #[must_use]
+    pub fn has_reset_store(&self) -> bool {
+        self.stored.as_ref().is_some_and(|stored| stored.is_reset)
+    }
+
     /// Returns the changes to store since the last call. `None` if there are none, or if the node
     /// was not [restored](Self::restore).
     ///
@@ -155,11 +208,18 @@ impl Node {
         let mut stored = self.stored.take()?;
         stored.polled = self.live_members_if_ready();
         let mut batch = StoreBatch::default();
+        for key in core::mem::take(&mut stored.obsolete) {
+            batch.remove(key);
+        }
         #[cfg(feature = "map")]
         self.shared_map.poll_store(&mut batch);
         self.store_attributes(&mut stored, &mut batch);
         if self.is_scan_due(&mut stored) {
             self.store_addresses(&mut stored, &mut batch);
+            stored.affiliation.on_member_scan();
+        }
+        if stored.affiliation.is_changed() {
+            self.store_affiliation(&mut stored, &mut batch);
         }
         #[cfg(feature = "map")]
         {
@@ -171,7 +231,10 @@ impl Node {
                 self.store_owner(&mut stored, &mut batch);
             }
         }
-        let stamp = self.effects.hlc.next(&self.env.clock, self.env.now);
+        let mut stamp = self.effects.hlc.next(&self.env.clock, self.env.now);
+        if stored.affiliation.recorded.is_some() {
+            stamp = affiliation::mark(stamp);
+        }
         let is_late = stamp.time() >= stored.stamp.time().saturating_add(STAMP_STORE_PERIOD);
         if !batch.is_empty() || is_late {
             stored.stamp = stamp;
@@ -225,7 +288,35 @@ impl Node {
             stored.peak.encode(&mut owner);
             owner.push(stored.is_synced.into());
         }
+        if let Some(affiliation) = &stored.affiliation.recorded {
+            // No peak size, and a map that is not synced.
+            #[cfg(not(feature = "map"))]
+            owner.extend([0; 4]);
+            affiliation.encode(&mut owner);
+        }
         batch.put(RecordKey::Format, &owner);
+    }
+
+    /// Stores the cluster's keys and seeds if they have changed (rule K6a).
+    fn store_affiliation(&self, stored: &mut Stored, batch: &mut StoreBatch) {
+        #[cfg(feature = "encryption")]
+        let keys = self.framing.keyring.fingerprints().collect();
+        #[cfg(not(feature = "encryption"))]
+        let keys = Vec::new();
+        let (seeds, own) = (&self.env.config.seeds, self.env.address);
+        let has_changed = stored.affiliation.update(keys, seeds, own, |seed| {
+            seed != own && stored.addresses.values().any(|member| *member == seed)
+        });
+        if has_changed {
+            self.store_owner(stored, batch);
+        }
+    }
+
+    /// Notes a change of the keys or the seeds for the store.
+    pub(super) fn review_affiliation(&mut self) {
+        if let Some(stored) = &mut self.stored {
+            stored.affiliation.on_change();
+        }
     }
 
     fn store_attributes(&self, stored: &mut Stored, batch: &mut StoreBatch) {
@@ -305,18 +396,4 @@ impl Node {
             stored.remaining = states.filter(|it| *it != Some(MemberState::Left)).count();
         }
     }
-}
-
-/// Decodes the `Attributes` record.
-fn read_attributes(mut bytes: &[u8]) -> Result<Vec<(Key, Value)>, Damaged> {
-    let mut attributes = Vec::new();
-    while !bytes.is_empty() {
-        let ((key, value), rest): ((&str, &[u8]), _) =
-            postcard::take_from_bytes(bytes).map_err(|_| Damaged)?;
-        bytes = rest;
-        let key = Key::short(key).ok_or(Damaged)?;
-        let value = Value::small(value).ok_or(Damaged)?;
-        attributes.push((key, value));
-    }
-    Ok(attributes)
 }

@@ -3,6 +3,8 @@
 //! Most tests drive one node directly. Those that need peers run them in lockstep, without delay or
 //! loss; the simulator covers everything else.
 
+#[cfg(all(feature = "std", feature = "encryption"))]
+mod affiliation;
 #[cfg(feature = "map")]
 mod backpressure;
 #[cfg(feature = "map")]

@@ -64,6 +64,8 @@ pub(crate) struct Seal {
     pub(crate) sequence: u64,
     /// The length of the whole datagram.
     pub(crate) len: usize,
+    /// The position in the keyring of the key that has decrypted it.
+    pub(crate) key: u8,
 }
 
 /// A node's keys. The first one encrypts, and any of them decrypts.
@@ -139,7 +141,7 @@ impl Keyring {
     }
 
     /// The fingerprints of the keys, primary key first.
-    #[cfg(feature = "queries")]
+    #[cfg(any(feature = "queries", feature = "store"))]
     pub(crate) fn fingerprints(&self) -> impl Iterator<Item = u32> {
         self.keys.iter().map(SecretKey::fingerprint)
     }
@@ -245,17 +247,24 @@ impl Keyring {
         let (header, rest) = covered.split_first_chunk::<FRAME_HEADER_BYTES>()?;
         let (nonce, sealed) = rest.split_first_chunk::<NONCE_BYTES>()?;
         let to = Addressee(*nonce.first_chunk()?);
-        let fits = self.keys.iter().any(|key| {
+        let key = self.keys.iter().position(|key| {
             opened.clear();
             opened.extend_from_slice(sealed);
             cipher::decrypt(key, nonce, header, opened, tag)
-        });
-        let (sequence, body) = opened
-            .split_first_chunk::<SEQUENCE_BYTES>()
-            .filter(|_| fits)?;
+        })?;
+        let key = u8::try_from(key).ok()?;
+        let (sequence, body) = opened.split_first_chunk::<SEQUENCE_BYTES>()?;
         let sequence = u64::from_le_bytes(*sequence);
         let len = body.len().saturating_add(MAX_FRAME_OVERHEAD_BYTES);
-        Some((Seal { to, sequence, len }, body))
+        Some((
+            Seal {
+                to,
+                sequence,
+                len,
+                key,
+            },
+            body,
+        ))
     }
 }
 

@@ -12,6 +12,8 @@ use gossip_mio::gossip_core::adapter::AdvertiseError;
 pub(crate) enum Failure {
     /// A usage or configuration error: exit code 2.
     Usage(String),
+    /// Like `Usage`, with a line for each of two remedies.
+    Choice([String; 2]),
     /// A runtime error: exit code 1.
     Runtime(String),
     /// No agent is reachable: exit code 3.
@@ -29,6 +31,7 @@ impl Display for Failure {
         match self {
             Self::Usage(sentence) | Self::Runtime(sentence) => f.write_str(sentence),
             Self::NoAgent(sentence) | Self::Unmet(sentence) => f.write_str(sentence),
+            Self::Choice([first, second]) => write!(f, "{first}; {second}"),
             Self::UnmetReported => Ok(()),
             Self::StdoutClosed => Ok(()),
         }

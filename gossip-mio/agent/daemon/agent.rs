@@ -120,15 +120,12 @@ fn live(
     let key_file = key_file.map(Arc::new);
     let warnings = config.warnings();
     let interval = config.node.interval;
-    let roster = settings.roster()?;
     let store_file = settings.store_file()?;
     let has_store = store_file.is_some();
     let is_store_new = store_file.as_ref().is_some_and(|file| !file.exists());
     let unused = store_file.as_deref().map(UnusedStores::beside);
     let unused = unused.unwrap_or_default();
-    if is_store_new {
-        settings.check_new_store(&unused)?;
-    }
+    settings.check_store_name(&unused)?;
     let opened = settings.store()?;
     if is_store_new && let Some(warning) = unused.warning() {
         print_diagnostic("warning", &warning);
@@ -140,6 +137,12 @@ fn live(
         None => spawn(config.clone())?,
     };
     shutdown.set_node(handle.clone());
+    if let Some(file) = &store_file
+        && handle.read(Node::has_reset_store)
+    {
+        store::remove_files_beside(file)?;
+    }
+    let roster = settings.roster()?;
     for warning in warnings {
         print_diagnostic("warning", &warning.to_string());
     }

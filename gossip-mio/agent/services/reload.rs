@@ -241,7 +241,7 @@ const KEY_FILE: &str = "encryption.key_file";
 /// Whether a running agent can change this setting, such as `ready.members`.
 pub(crate) fn is_reloadable(field: &str) -> bool {
     let section = field.split('.').next();
-    matches!(field, KEY_FILE | "log.level" | "log.redact")
+    matches!(field, KEY_FILE | "former_key" | "log.level" | "log.redact")
         || matches!(
             section,
             Some("seeds" | "admit" | "attributes" | "ready" | "on")

@@ -82,6 +82,11 @@ pub(crate) struct Flags {
     #[arg(long, env = "GOSSIP_IN_MEMORY", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
     in_memory: Option<bool>,
 
+    /// Keep a store that last ran with this key, although all keys and seeds have changed. Never
+    /// use it for a store of another cluster
+    #[arg(long, env = "GOSSIP_FORMER_KEY", value_name = "FINGERPRINT")]
+    former_key: Option<String>,
+
     /// Run a trial: on loopback only, in memory unless --state is set, and with values in the log
     /// and on HTTP
     #[arg(long, env = "GOSSIP_DEV", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
@@ -257,6 +262,7 @@ impl Flags {
         all.node.attributes.extend(flags.attributes);
         all.state_dir = flags.state.or(all.state_dir);
         all.in_memory = flags.in_memory.unwrap_or(all.in_memory);
+        all.former_key = flags.former_key.or(all.former_key);
         all.dev = flags.dev.unwrap_or(all.dev);
         replace(&mut all.node.seeds, flags.seeds);
         replace(&mut all.node.admit.ranges, flags.ranges);

@@ -38,7 +38,7 @@ use toml::Table;
 use crate::base::failure::Failure;
 use crate::output::log::Level;
 use crate::output::report::Format;
-use crate::storage::keys::{Consent, KeyFile};
+use crate::storage::keys::{self, Consent, KeyFile};
 use crate::storage::roster::Roster;
 use crate::storage::store;
 use http::Http;
@@ -62,6 +62,9 @@ pub(crate) struct Settings {
     state_dir: Option<PathBuf>,
     #[serde(deserialize_with = "plain")]
     in_memory: bool,
+    /// The fingerprint of a key that the store last ran with.
+    #[serde(deserialize_with = "plain")]
+    former_key: Option<String>,
     #[serde(deserialize_with = "plain")]
     dev: bool,
     #[serde(deserialize_with = "table")]
@@ -161,6 +164,7 @@ impl Default for Settings {
             node: ConfigFile::default(),
             state_dir: None,
             in_memory: false,
+            former_key: None,
             dev: false,
             control: Control::default(),
             http: Http::default(),
@@ -285,6 +289,10 @@ impl Settings {
         if config.tls.is_some() && config.transport != TransportKind::Tcp {
             return Err(SpawnError::from(TlsError::NeedsTcp).into());
         }
+        let former_key = self.former_key.as_deref().map(keys::parse_fingerprint);
+        config.node.former_key = former_key
+            .transpose()
+            .map_err(|remedy| Failure::Usage(format!("invalid former_key: {remedy}")))?;
         let key_file = self.node.encryption.key_file.as_deref().map(KeyFile::read);
         let key_file = key_file.transpose().map_err(Failure::Usage)?;
         let consent = Consent::new(

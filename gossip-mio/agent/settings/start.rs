@@ -3,8 +3,9 @@
 
 use gossip_mio::{Config, SpawnError};
 
-use super::Settings;
+use super::{Settings, host};
 use crate::base::failure::Failure;
+use crate::storage::store;
 use crate::storage::unused::UnusedStores;
 
 impl Settings {
@@ -18,16 +19,37 @@ impl Settings {
         Err(Failure::Usage(sentence.to_owned()))
     }
 
-    /// Fails if a new host name would leave this agent's store behind. An explicit name is a choice,
-    /// because agents may share a state directory.
-    pub(crate) fn check_new_store(&self, unused: &UnusedStores) -> Result<(), Failure> {
-        if !self.is_named_after_host {
+    /// Fails if a changed host name would leave this agent's latest store behind. An explicit name
+    /// is a choice, because agents may share a state directory.
+    pub(crate) fn check_store_name(&self, unused: &UnusedStores) -> Result<(), Failure> {
+        let Some(file) = self.store_file()?.filter(|_| self.is_named_after_host) else {
             return Ok(());
-        }
-        match unused.refusal(self.name()?) {
+        };
+        match unused.refusal(self.name()?, &file) {
             Some(sentence) => Err(Failure::Usage(sentence)),
             None => Ok(()),
         }
+    }
+
+    /// The errors with which an agent on this host would refuse its state directory. `config` is
+    /// the result of checking these settings.
+    pub(crate) fn store_refusals(&self, config: &Config) -> Vec<String> {
+        let mut settings = self.clone();
+        if settings.node.name.is_none() {
+            settings.node.name = host::name().ok();
+            settings.is_named_after_host = true;
+        }
+        let (Ok(name), Ok(Some(file))) = (settings.name(), settings.store_file()) else {
+            return Vec::new();
+        };
+        if settings.is_named_after_host
+            && let Err(failure) = settings.check_store_name(&UnusedStores::beside(&file))
+        {
+            return vec![failure.to_string()];
+        }
+        let mut config = config.clone();
+        config.name = name.to_string();
+        store::rehearse(&file, &config)
     }
 
     /// Fails if strangers could join, or if a trial would be reachable from other hosts.

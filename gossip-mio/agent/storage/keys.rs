@@ -30,6 +30,13 @@ pub(crate) fn fingerprint(key: &SecretKey) -> String {
     format!("{:08x}", key.fingerprint())
 }
 
+/// The inverse of [`fingerprint`]. The error never quotes the input, which may be a key.
+pub(crate) fn parse_fingerprint(text: &str) -> Result<u32, &'static str> {
+    let is_valid = text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let number = u32::from_str_radix(text, 16).ok().filter(|_| is_valid);
+    number.ok_or("use a key's fingerprint, the eight digits that gossip store check prints")
+}
+
 /// A key file and the keys last loaded from it.
 #[derive(Debug)]
 pub(crate) struct KeyFile {

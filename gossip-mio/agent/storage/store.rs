@@ -3,12 +3,14 @@
 use std::io::{self, ErrorKind, IsTerminal, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::{Duration, SystemTime};
+use std::time::{self, Duration, SystemTime};
 use std::{fs, panic, thread};
 
 use clap::{Args, Subcommand};
-use gossip_mio::gossip_core::{self, Identity, Instant, Name, Node, NodeId, RestoreError};
-use gossip_mio::{CloseError, OpenError, SpawnError, Store};
+use gossip_mio::gossip_core::{
+    self, Identity, Instant, Name, Node, NodeId, RestoreError, StoreSummary,
+};
+use gossip_mio::{CloseError, Config, OpenError, SpawnError, Store};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde::{Serialize, Serializer};
 use serde_json::{Map, json};
@@ -37,15 +39,15 @@ const SHORTENED_NAME_CHARS: usize = 64;
 /// The first bytes of a store with an intact header.
 const STORE_MAGIC: [u8; 9] = *b"redb\x1A\x0A\xA9\x0D\x0A";
 
-/// The delay before a second attempt to open a locked store. Another agent that starts in the same
-/// directory holds the lock for a moment, to find unused stores.
+/// The delay before another attempt to open a locked store.
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// How long a starting agent waits for readers of its store. Another agent that starts in the same
+/// directory reads it, to find unused stores.
+const READER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The time between commits while no flush is pending. Even the smallest costs a page and a sync.
 const COMMIT_PACE: Duration = Duration::from_secs(1);
-
-/// The name of a store's node and cluster until they have been read.
-const UNKNOWN_OWNER: &str = "?";
 
 /// The warning after a leave that was asked to remove the store, and did not.
 pub(crate) const KEPT_WARNING: &str = "the store was kept, because no member has confirmed its \
@@ -113,17 +115,68 @@ pub(crate) fn open(directory: &Path, name: &Name) -> Result<Store, Failure> {
         print_diagnostic("warning", &warning);
     }
     let open = || quietly(|| Store::open(&file, COMMIT_PACE).map(Store::with_urgent_commits));
+    let deadline = time::Instant::now() + READER_TIMEOUT;
     let mut opened = open();
-    if matches!(opened, Err(OpenError::Locked(_))) {
+    while matches!(opened, Err(OpenError::Locked(_))) {
+        let is_last_attempt = !has_no_writer(&file) || time::Instant::now() >= deadline;
         thread::sleep(LOCK_RETRY_DELAY);
         opened = open();
+        if is_last_attempt {
+            break;
+        }
     }
     opened.map_err(open_failure)
+}
+
+/// Whether a store can be read, and no agent has it open.
+pub(super) fn has_no_writer(file: &Path) -> bool {
+    fs::File::open(file).is_ok_and(|file| file.try_lock_shared().is_ok())
+}
+
+/// Describes a store that is not in use. `None` if no node has written to it.
+pub(super) fn summary(file: &Path) -> Result<Option<StoreSummary>, Failure> {
+    let inspection = quietly(|| Store::scan(file)).map_err(open_failure)?;
+    StoreSummary::read(inspection.records).map_err(|error| restore_failure(&error, file))
+}
+
+/// The errors with which an agent with these settings would refuse its store. Empty also if the
+/// store cannot be read, for example because its agent is running.
+pub(crate) fn rehearse(file: &Path, config: &Config) -> Vec<String> {
+    let Ok(Some(summary)) = summary(file) else {
+        return Vec::new();
+    };
+    let Ok(inspection) = quietly(|| Store::scan(file)) else {
+        return Vec::new();
+    };
+    let mut config = config.clone();
+    let mut local = config.bind;
+    // Only a start finds out these parts of the address, so assume that they stay.
+    let last = summary.address.unwrap_or(([127, 0, 0, 1], 1).into());
+    if local.port() == 0 {
+        local.set_port(last.port());
+    }
+    if config.advertise_host.is_some() {
+        config.advertise.get_or_insert(last);
+    } else if local.ip().to_canonical().is_unspecified() {
+        config.advertise.get_or_insert((last.ip(), 0).into());
+    }
+    match config.restore(local, [0; 32], SystemTime::now().into(), inspection.records) {
+        Err(SpawnError::Restore(RestoreError::OtherCluster { key, .. })) => {
+            other_cluster_lines(file, key).into()
+        }
+        Err(SpawnError::Restore(error)) => vec![restore_failure(&error, file).to_string()],
+        _ => Vec::new(),
+    }
 }
 
 /// Removes a store that is not in use, and the files beside it.
 pub(crate) fn remove(file: &Path) -> Result<(), Failure> {
     Store::remove(file).map_err(open_failure)?;
+    remove_files_beside(file)
+}
+
+/// Removes the files in which an agent keeps what it knows about its members.
+pub(crate) fn remove_files_beside(file: &Path) -> Result<(), Failure> {
     for path in [roster_file(file), contact_file(file)] {
         durable::remove(&path)
             .map_err(|e| Failure::Runtime(format!("cannot remove {}: {e}", path.display())))?;
@@ -134,9 +187,25 @@ pub(crate) fn remove(file: &Path) -> Result<(), Failure> {
 /// Converts a failure to start a node, and adds the remedy if its store is the cause.
 pub(crate) fn explain(error: SpawnError, file: Option<&Path>) -> Failure {
     match (error, file) {
+        (SpawnError::Restore(RestoreError::OtherCluster { key, .. }), Some(file)) => {
+            Failure::Choice(other_cluster_lines(file, key))
+        }
         (SpawnError::Restore(error), Some(file)) => restore_failure(&error, file),
         (error, _) => error.into(),
     }
+}
+
+/// How to keep a store that may be another cluster's, and how to discard it.
+fn other_cluster_lines(file: &Path, key: u32) -> [String; 2] {
+    let file = shell_argument(file);
+    [
+        format!(
+            "{file} last ran with other keys and other seeds: if this is still the same cluster, keep it by starting once with --former-key {key:08x}"
+        ),
+        format!(
+            "if this host has moved to another cluster, discard the store: gossip store reset {file} --yes"
+        ),
+    ]
 }
 
 /// Describes the error with which a store was closed, with its consequence and its remedy.
@@ -236,7 +305,8 @@ enum What {
     /// Verify a store, and print its owner and a summary of its contents
     ///
     /// The second line says whether the journal is open, which is `open_journal` in JSON. A crash
-    /// leaves it open, and loses no acknowledged write.
+    /// leaves it open, and loses no acknowledged write. If the node last ran with keys, a third
+    /// line has their fingerprints, which are `key_fingerprints` in JSON.
     Check {
         /// The store file: DIR/NAME.redb
         file: PathBuf,
@@ -292,8 +362,13 @@ fn check(file: &Path, format: Format) -> Result<String, Failure> {
     let Contents {
         node,
         cluster,
+        key_fingerprints,
         has_open_journal,
     } = read(file)?;
+    let key_fingerprints: Vec<_> = key_fingerprints
+        .iter()
+        .map(|key| format!("{key:08x}"))
+        .collect();
     let keys = node.entries("").count();
     let own = node.member(node.id());
     let attributes = own.map_or(0, |own| own.attributes().count());
@@ -304,6 +379,7 @@ fn check(file: &Path, format: Format) -> Result<String, Failure> {
             "cluster": cluster,
             "attributes": attributes,
             "keys": keys,
+            "key_fingerprints": key_fingerprints,
             "open_journal": has_open_journal,
         });
         return Ok(summary.to_string());
@@ -313,12 +389,25 @@ fn check(file: &Path, format: Format) -> Result<String, Failure> {
     } else {
         "closed"
     };
-    Ok(format!(
-        "sound: node {name} of cluster {cluster:?}, {}, {} of the shared map\n\
+    // Such a store looks empty, but a start treats it as one with data.
+    let has_only_deletes =
+        keys == 0 && attributes == 0 && summary(file)?.is_some_and(|it| it.has_data);
+    let deletes = if has_only_deletes {
+        ", but deletes"
+    } else {
+        ""
+    };
+    let mut text = format!(
+        "sound: node {name} of cluster {cluster:?}, {}, {} of the shared map{deletes}\n\
          journal: {journal}",
         count(attributes, "attribute"),
         count(keys, "key"),
-    ))
+    );
+    if !key_fingerprints.is_empty() {
+        text.push_str("\ncluster keys: ");
+        text.push_str(&key_fingerprints.join(", "));
+    }
+    Ok(text)
 }
 
 /// The output of `gossip store dump`.
@@ -405,30 +494,33 @@ struct Contents {
     /// An offline node that was restored from the store.
     node: Node,
     cluster: String,
+    key_fingerprints: Vec<u32>,
     has_open_journal: bool,
 }
 
 fn read(file: &Path) -> Result<Contents, Failure> {
     require_file(file)?;
     let inspection = quietly(|| Store::scan(file)).map_err(open_failure)?;
-    let mut records = inspection.records.peekable();
-    let Some(first) = records.peek().cloned() else {
+    let mut records = inspection.records;
+    // The first two records identify the owner.
+    let head: Vec<_> = records.by_ref().take(2).collect();
+    let owner = StoreSummary::read(head.clone()).map_err(|error| restore_failure(&error, file))?;
+    let Some(owner) = owner else {
         return Err(Failure::Runtime(format!(
             "{} is empty: no node has written to it yet",
             file.display()
         )));
     };
-    // The first record names the owner, which a restore under another name reveals.
-    let (name, cluster) = match restore(identity(UNKNOWN_OWNER)?, UNKNOWN_OWNER, [first]) {
-        Err(RestoreError::Foreign { name, cluster }) => (name, cluster),
-        // The next restore meets any other error again.
-        _ => (UNKNOWN_OWNER.to_owned(), UNKNOWN_OWNER.to_owned()),
-    };
-    let node = restore(identity(&name)?, &cluster, records)
-        .map_err(|error| restore_failure(&error, file))?;
+    let node = restore(
+        identity(&owner.name)?,
+        &owner,
+        head.into_iter().chain(records),
+    )
+    .map_err(|error| restore_failure(&error, file))?;
     Ok(Contents {
         node,
-        cluster,
+        cluster: owner.cluster,
+        key_fingerprints: owner.key_fingerprints,
         has_open_journal: inspection.has_open_journal,
     })
 }
@@ -440,11 +532,13 @@ fn identity(name: &str) -> Result<Identity, Failure> {
 /// Restores an offline node.
 fn restore(
     identity: Identity,
-    cluster: &str,
+    owner: &StoreSummary,
     records: impl IntoIterator<Item = (Vec<u8>, Vec<u8>)>,
 ) -> Result<Node, RestoreError> {
     let mut config = gossip_core::Config::lan();
-    cluster.clone_into(&mut config.cluster);
+    config.cluster.clone_from(&owner.cluster);
+    // This node has no keys, and meets no cluster.
+    config.former_key = owner.key_fingerprints.first().copied();
     // The store does not record its node's limits, and lower ones would hide some of its contents.
     config.max_state = 1 << 20;
     config.max_datagram = 8192;

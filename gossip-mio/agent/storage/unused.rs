@@ -1,14 +1,15 @@
-//! Stores in the state directory that no agent uses.
+//! Stores in the state directory that have data, but that no agent uses.
 //!
 //! A store is named after its node. An agent whose name changes, such as in a recreated container,
-//! would therefore start with an empty store beside its old one.
+//! would therefore start with an empty store beside its old one. If it gets an earlier name back,
+//! it would start with an outdated store.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
-use gossip_mio::gossip_core::Name;
+use gossip_mio::gossip_core::{Name, StoreSummary};
 
 use super::store::{self, STORE_SUFFIX};
 
@@ -17,6 +18,13 @@ pub(crate) const REMEDY: &str = "if this agent's name has changed, restart it wi
 
 /// The maximum number of stores that the warning names.
 const MAX_NAMED_STORES: usize = 10;
+
+/// A file of this length counts as having data, because reading it would delay the start. An empty
+/// store is much shorter.
+const LARGE_STORE_BYTES: u64 = 16 << 20;
+
+/// The lowest port that Linux, macOS and Windows pick for a socket that is bound to port 0.
+const MIN_EPHEMERAL_PORT: u16 = 32_768;
 
 /// The stores that have been unused since this agent started, with their modification times.
 #[derive(Debug, Default)]
@@ -31,7 +39,7 @@ impl UnusedStores {
             .filter(|file| file.file_name() != own.file_name())
             .filter(|file| file.to_string_lossy().ends_with(STORE_SUFFIX))
             .filter_map(|file| modified(&file).map(|time| (file, time)))
-            .filter(|(file, _)| is_unlocked(file))
+            .filter(|(file, _)| store::has_no_writer(file) && may_have_data(file))
             .collect();
         found.sort();
         Self(Mutex::new(found))
@@ -66,9 +74,16 @@ impl UnusedStores {
         ))
     }
 
-    /// The error for an agent that is named after its host, and has no store under that name.
-    pub(crate) fn refusal(&self, host: &Name) -> Option<String> {
+    /// The error for an agent that is named after its host, if its store `own` is missing or
+    /// outdated.
+    pub(crate) fn refusal(&self, host: &Name, own: &Path) -> Option<String> {
         let shown = self.listed()?;
+        if own.exists() {
+            // Opening the store reports an error better.
+            if let Some(summary) = store::summary(own).ok()? {
+                return self.outdated_refusal(host, &summary);
+            }
+        }
         let old = match self.names().as_slice() {
             [only] => store::owner(only),
             _ => None,
@@ -80,6 +95,23 @@ impl UnusedStores {
         let new = store::shell_word(host.as_str());
         Some(format!(
             "the state directory has {shown}, but no store for the host name {host}: pass --name {old} to keep the data, or --name {new} to start without it"
+        ))
+    }
+
+    fn outdated_refusal(&self, host: &Name, own: &StoreSummary) -> Option<String> {
+        let stores = self.stores().clone();
+        let others = stores
+            .iter()
+            .filter_map(|(file, _)| store::summary(file).ok()?);
+        let newest = others
+            .filter(|other| is_successor(other, own))
+            .max_by_key(|other| other.written_at)?;
+        let (newer, older) = (
+            store::shell_word(&newest.name),
+            store::shell_word(host.as_str()),
+        );
+        Some(format!(
+            "the store for the host name {host} is older than that of {newer} beside it: pass --name {newer} to keep the newer data, or --name {older} to start with the older"
         ))
     }
 
@@ -99,6 +131,24 @@ fn modified(file: &Path) -> Option<SystemTime> {
     found?.modified().ok()
 }
 
-fn is_unlocked(file: &Path) -> bool {
-    fs::File::open(file).is_ok_and(|file| file.try_lock_shared().is_ok())
+/// A store that cannot be read may have data too.
+fn may_have_data(file: &Path) -> bool {
+    if fs::metadata(file).is_ok_and(|found| found.len() >= LARGE_STORE_BYTES) {
+        return true;
+    }
+    match store::summary(file) {
+        Ok(summary) => summary.is_some_and(|summary| summary.has_data),
+        Err(_) => true,
+    }
+}
+
+/// Whether `other` has taken the place of `own`. A second agent in the same directory has another
+/// port or cluster name, and its store is newer whenever it was stopped later.
+fn is_successor(other: &StoreSummary, own: &StoreSummary) -> bool {
+    let fixed_port = |summary: &StoreSummary| {
+        let port = summary.address.map(|address| address.port());
+        port.filter(|port| *port < MIN_EPHEMERAL_PORT)
+    };
+    let is_same_agent = other.cluster == own.cluster && fixed_port(other) == fixed_port(own);
+    is_same_agent && other.has_data && other.written_at > own.written_at
 }

@@ -22,7 +22,8 @@ pub(crate) struct Options {
 enum Task {
     /// Validate config files with the current GOSSIP_* variables, and warn about likely mistakes
     ///
-    /// Also prints the pause tolerance in seconds.
+    /// Also prints the pause tolerance in seconds. If the agent is stopped, it warns of a store
+    /// that the agent would refuse.
     Check {
         /// Config files and directories, merged in this order
         #[arg(value_name = "PATH", required = true)]
@@ -73,7 +74,7 @@ in variables such as GOSSIP_EVENT and GOSSIP_NAME. Each rule handles its events 
 order, and kills its program after 10 s unless it sets timeout. A rule with query = \"NAME\" instead \
 of event answers that query: its program reads the payload and prints up to 1024 bytes within 4 s.
 
-These settings have no default: advertise, datacenter, state_dir, encryption.key_file, \
+These settings have no default: advertise, datacenter, state_dir, former_key, encryption.key_file, \
 control.socket, control.group, http.listen and http.token_file. name defaults to the host name.
 
 Flags override environment variables, which override the config files. Every key is also a \
@@ -101,7 +102,10 @@ pub(crate) fn run(options: Options) -> Result<ExitCode, Failure> {
 /// and returns the number of warnings.
 fn check(sources: &Sources) -> Result<usize, Failure> {
     let inspect = |settings: Result<Settings, Failure>| match settings {
-        Ok(settings) => (warnings_about(&settings), settings.check_with_files()),
+        Ok(settings) => {
+            let config = settings.check_with_files();
+            (warnings_about(&settings, config.as_ref().ok()), config)
+        }
         Err(failure) => (Vec::new(), Err(failure)),
     };
     let (mut warnings, mut config) =
@@ -128,9 +132,17 @@ fn check(sources: &Sources) -> Result<usize, Failure> {
     Ok(warnings.len())
 }
 
-/// A missing state directory is only a warning, because the shipped unit passes it as a flag.
-fn warnings_about(settings: &Settings) -> Vec<String> {
+/// A missing state directory is only a warning, because the shipped unit passes it as a flag. So is
+/// a store that the agent would refuse, because flags may change that too.
+fn warnings_about(settings: &Settings, config: Option<&gossip_mio::Config>) -> Vec<String> {
     let mut warnings = settings.warnings();
+    let mut refusals = config
+        .iter()
+        .flat_map(|config| settings.store_refusals(config));
+    if let Some(first) = refusals.next() {
+        warnings.push(format!("the agent does not start on this host: {first}"));
+        warnings.extend(refusals);
+    }
     if let Err(failure) = settings.check_storage() {
         warnings.push(format!(
             "the agent does not start without state_dir, in_memory or a flag: {failure}"

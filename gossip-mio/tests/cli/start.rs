@@ -3,8 +3,13 @@
 use std::fs;
 use std::net::UdpSocket;
 use std::process::{Command, id};
+use std::thread;
+use std::time::Duration;
+
+use gossip_mio::Store;
 
 use crate::agent::Agent;
+use crate::files::fingerprint;
 use crate::harness::until;
 use crate::map::run;
 use crate::mistakes::finding;
@@ -133,11 +138,142 @@ fn a_new_host_name_does_not_leave_a_store_behind() {
         .is(2, "pass --name 'old host' to keep the data");
 
     // The other remedy creates the store, which later starts find.
-    let host = Outcome::from(Command::new("uname").arg("-n").output().unwrap()).stdout;
-    let mut new = Agent::spawn(site.command(&[], &state), "100ms", host.trim(), &[]);
+    let mut new = Agent::spawn(site.command(&[], &state), "100ms", &host_name(), &[]);
     until("the warning", || new.records().contains("old host.redb"));
     new.stop();
     Unnamed::start(site.command(&[], &state)).stop().is(0, "");
+}
+
+fn host_name() -> String {
+    let printed = Outcome::from(Command::new("uname").arg("-n").output().unwrap()).stdout;
+    printed.trim().to_owned()
+}
+
+#[test]
+fn a_store_without_data_does_not_stop_an_agent_with_a_new_host_name() {
+    let site = Site::new();
+    let mut builder = start(&site, "builder", "s", "--bind=127.0.0.1:0 --set=role=web");
+    builder.stop();
+    assert!(site.path("s/builder.redb").exists());
+    let checked = site.check("state_dir = 's'", &[]);
+    assert!(!checked.stderr.contains("does not start"));
+    let outcome = Unnamed::start(site.command(&[], &[("GOSSIP_STATE", "s")])).stop();
+    assert!(!outcome.is(0, "").stderr.contains("builder.redb"));
+}
+
+#[test]
+fn an_earlier_host_name_does_not_bring_an_outdated_store_back() {
+    // An agent on another port is a neighbour, not a successor.
+    for (port, is_refused) in [(7946, true), (7947, false)] {
+        let site = Site::new();
+        for (name, port) in [(host_name().as_str(), 7946), ("later", port)] {
+            let mut agent = start(&site, name, "s", &format!("--bind={}", address(210, port)));
+            run(&agent, "put k=v");
+            agent.stop();
+        }
+        let state = [("GOSSIP_STATE", "s")];
+        if is_refused {
+            let remedy = "pass --name later to keep the newer data";
+            site.run(&format!("agent --bind={ELSEWHERE}"), &state)
+                .is(2, remedy);
+            site.warns("state_dir = 's'", &[], remedy);
+            start(&site, &host_name(), "s", "--bind=127.0.0.1:0").stop();
+        }
+        Unnamed::start(site.command(&[], &state)).stop().is(0, "");
+    }
+}
+
+#[test]
+fn an_agent_waits_for_a_reader_of_its_store() {
+    let site = Site::new();
+    start(&site, "a", "s", "--bind=127.0.0.1:0").stop();
+    let reader = fs::File::open(site.path("s/a.redb")).unwrap();
+    reader.lock_shared().unwrap();
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            // The duration of the read, which is longer than one retry.
+            thread::sleep(Duration::from_millis(800));
+            reader.unlock().unwrap();
+        });
+        start(&site, "a", "s", "--bind=127.0.0.1:0").stop();
+    });
+}
+
+/// Leaves a store in `s` that ran with the key in `staging` and a member as its seed. Returns the
+/// settings of another cluster for the same node.
+fn staging_store(site: &Site, host: u8, command: &str) -> String {
+    site.write("staging", "5a".repeat(32));
+    site.write("production", "6b".repeat(32));
+    let flags = "--bind=127.0.0.1:0 --key-file=staging";
+    let seed = start(site, "seed", "seed", flags);
+    let mut a = start(site, "a", "s", &format!("{flags} --seed={}", seed.address));
+    run(&a, "wait --members=2 --synced --timeout=40s");
+    run(&a, command);
+    until("the roster", || site.path("s/a.members").exists());
+    a.stop();
+    let seed = address(host, 7946);
+    format!("name = 'a'\nstate_dir = 's'\nseeds = ['{seed}']\nencryption.key_file = 'production'")
+}
+
+#[test]
+fn a_store_of_another_cluster_is_refused_until_it_is_kept_or_discarded() {
+    let site = Site::new();
+    let file = staging_store(&site, 211, "put k=staging");
+    let former = fingerprint(&"5a".repeat(32));
+    let keep = format!("--former-key {former}");
+    let records = Store::read(site.path("s/a.redb")).unwrap();
+    let roster = fs::read(site.path("s/a.members")).unwrap();
+
+    site.warns(&file, &[], &keep);
+    let agent = "agent --config=f.toml --bind=127.0.0.1:0";
+    let refused = site.run(agent, &[]);
+    let errors = refused.is(2, "").stderr.lines();
+    let errors: Vec<_> = errors.filter(|line| line.contains("s/a.redb")).collect();
+    assert_eq!(errors.len(), 2, "{errors:?}");
+    assert!(errors.iter().all(|line| line.starts_with("error: ")));
+    assert!(errors[0].ends_with(&keep), "{errors:?}");
+    assert!(
+        errors[1].ends_with("gossip store reset s/a.redb --yes"),
+        "{errors:?}"
+    );
+    site.run(agent, &[("GOSSIP_FORMER_KEY", "00000000")])
+        .is(2, &keep);
+    site.run(agent, &[("GOSSIP_FORMER_KEY", "staging")])
+        .is(2, "invalid former_key");
+    assert_eq!(Store::read(site.path("s/a.redb")).unwrap(), records);
+    assert_eq!(fs::read(site.path("s/a.members")).unwrap(), roster);
+    let checked = site.run("store check s/a.redb", &[]).stdout;
+    assert!(
+        checked.ends_with(&format!("cluster keys: {former}\n")),
+        "{checked}"
+    );
+    assert!(
+        site.run("store export s/a.redb", &[])
+            .stdout
+            .contains("staging")
+    );
+
+    for flags in [keep.as_str(), ""] {
+        let mut a = start(
+            &site,
+            "a",
+            "s",
+            &format!("--config=f.toml --bind=127.0.0.1:0 {flags}"),
+        );
+        assert_eq!(a.json(&["ls"])[0]["value"], "staging");
+        a.stop();
+    }
+    assert!(!site.check(&file, &[]).stderr.contains("does not start"));
+}
+
+#[test]
+fn a_store_without_data_forgets_the_members_of_another_cluster() {
+    let site = Site::new();
+    site.write("f.toml", staging_store(&site, 212, "status"));
+    let a = start(&site, "a", "s", "--config=f.toml --bind=127.0.0.1:0");
+    assert!(!site.path("s/a.members").exists());
+    // An empty map that was synced elsewhere is not this cluster's map.
+    assert!(!a.cli(&["ls", "--timeout=100ms"]).status.success());
 }
 
 /// An address that is unique to this process, and stable across restarts.

@@ -340,6 +340,7 @@ fn store_check_says_whether_the_journal_is_open() {
             "cluster": cluster(),
             "attributes": 0,
             "keys": 1,
+            "key_fingerprints": [],
             "open_journal": is_killed,
         });
         assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), expected);

@@ -9,7 +9,7 @@ use crate::node::Standing;
 use crate::{RestoreError, StoreBatch};
 
 type Change = fn(&mut Config);
-type Records = BTreeMap<Vec<u8>, Vec<u8>>;
+pub(super) type Records = BTreeMap<Vec<u8>, Vec<u8>>;
 
 fn restore(
     name: &str,
@@ -22,7 +22,7 @@ fn restore(
     Node::restore(config(change), identity, [2; 32], at(0), wall, records)
 }
 
-fn keep(records: &mut Records, batch: Option<StoreBatch>) -> usize {
+pub(super) fn keep(records: &mut Records, batch: Option<StoreBatch>) -> usize {
     let batch = batch.unwrap_or_default();
     for (key, value) in batch.iter() {
         match value {
@@ -33,7 +33,7 @@ fn keep(records: &mut Records, batch: Option<StoreBatch>) -> usize {
     batch.len()
 }
 
-fn put(node: &mut Node, key: &str, value: &str) {
+pub(super) fn put(node: &mut Node, key: &str, value: &str) {
     let command = Command::Put {
         key: Key::new(key).unwrap(),
         value: Value::new(value).unwrap(),
@@ -43,7 +43,7 @@ fn put(node: &mut Node, key: &str, value: &str) {
     node.handle_command(at(1), command).unwrap();
 }
 
-fn read(node: &Node, key: &str) -> Option<Vec<u8>> {
+pub(super) fn read(node: &Node, key: &str) -> Option<Vec<u8>> {
     let reading = node.get(&Key::new(key).unwrap());
     reading.map(|reading| reading.value.to_vec())
 }

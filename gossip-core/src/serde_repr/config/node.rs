@@ -120,6 +120,8 @@ macro_rules! tuning_fields {
                     $($(#[cfg($when)])? $field: preset.$field,)*
                     #[cfg(feature = "queries")]
                     answer_diagnostics: preset.answer_diagnostics,
+                    #[cfg(feature = "store")]
+                    former_key: None,
                     #[cfg(feature = "encryption")]
                     keys: self.keys.0,
                     #[cfg(feature = "encryption")]
