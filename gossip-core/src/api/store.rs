@@ -219,7 +219,6 @@ impl StoreBatch {
     }
 
     /// As [`put`](Self::put), without copying the value.
-    #[cfg(feature = "map")]
     pub(crate) fn put_shared(&mut self, key: RecordKey, value: &segment::SharedBytes) {
         self.push(key.encode(), Update::Share(value));
     }
