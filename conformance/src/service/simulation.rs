@@ -86,7 +86,8 @@ enum Phase {
 }
 
 impl Options {
-    /// Starts all nodes. They have yet to join.
+    /// Starts all nodes. They have yet to join. The first process of node 0 has
+    /// [`bootstrap`](gossip_core::Config::bootstrap), so that the cluster starts without a wait.
     ///
     /// Each process calls `service` with its handle. That is an async function, or one that returns
     /// a [`Service`].
@@ -529,7 +530,10 @@ impl<S> Simulation<S> {
         let spawner = self.executor.begin_process(node);
         let host = self.host(node);
         host.starts += 1;
-        let mut builder = (Builder::new(host.config.clone()).transport(socket))
+        let mut config = host.config.clone();
+        // No cluster can be running before the first start of the first node.
+        config.node.bootstrap |= node == 0 && host.starts == 1;
+        let mut builder = (Builder::new(config).transport(socket))
             .clock(host.clock.clone())
             .random(seeds.node(id.number(), host.starts));
         if let Some(store) = &mut host.store {

@@ -171,7 +171,10 @@ impl Loopback {
     pub fn formed(nodes: usize, change: impl Fn(&mut Config)) -> Self {
         let mut loopback = Self::new(nodes).recording();
         for number in 0..nodes {
-            loopback.start(number, &format!("n{number}"), &change);
+            loopback.start(number, &format!("n{number}"), |config| {
+                config.bootstrap = number == 0;
+                change(config);
+            });
         }
         loopback.pass(10 * SECOND);
         for number in 0..nodes {

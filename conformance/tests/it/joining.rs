@@ -323,9 +323,10 @@ fn a_newcomer_does_not_report_members_of_a_dead_datacenter_as_up() {
 }
 
 #[test]
-fn a_node_whose_seed_does_not_answer_joins_with_no_answer_as_the_cause() {
+fn a_node_that_starts_a_cluster_although_it_has_seeds_joins_with_no_answer_as_the_cause() {
     for (seed, what) in [(0, "itself"), (1, "a machine that is off")] {
-        let mut cluster = Cluster::of(1).seeds([seed]).spare(1).start();
+        let options = Cluster::of(1).seeds([seed]).spare(1);
+        let mut cluster = options.config(|it| it.bootstrap = seed == 1).start();
         cluster.pass(5 * SECOND);
         assert_eq!(joined(&cluster, 0), (0, JoinCause::NoAnswer), "{what}");
         // A seed that answers later is reported with `MemberUp`.

@@ -21,6 +21,7 @@ mod broadcast_channel;
 mod broadcast_ends;
 mod builds;
 mod clocks;
+mod cluster_start;
 mod cluster_waits;
 mod completeness;
 mod coordinates;

@@ -49,7 +49,7 @@ fn a_node_that_cannot_join_is_not_ready() {
         }
         assert_eq!(cluster.node(2).readiness(), Readiness::NoSeedAnswered);
         assert!(is_ready(0)(&cluster) && is_ready(1)(&cluster));
-        assert!(cluster.has_emitted(2, |event| matches!(event, Event::Joined { .. })));
+        assert!(!cluster.has_emitted(2, |event| matches!(event, Event::Joined { .. })));
         assert!(!cluster.has_emitted(2, |event| matches!(event, Event::MapSynced)));
         assert!(!cluster.node(2).is_map_synced() && !cluster.node(2).has_cluster_map());
     }

@@ -11,21 +11,16 @@ use std::time::Duration;
 
 use gossip_core::adapter::{Config, Faults, SpawnError};
 use gossip_core::logging::{Logger, escape, log, log_limited};
-use gossip_core::{Instant, Node, Seed, SeedList, Status};
+use gossip_core::{Instant, Node, Seed, SeedList, Standing};
 
 use crate::lookup;
 use crate::mapping::AddressMap;
 
 /// The maximum number of concurrent lookups. Each has a thread, because the system resolver blocks.
 const MAX_LOOKUPS: usize = 16;
-/// The delay after a failed lookup, and the minimum of `Config::resolve_every`.
+/// The delay between lookups of a name while a joining node misses its seed, and the minimum of
+/// `Config::resolve_every`.
 const RETRY: Duration = Duration::from_secs(2);
-/// The initial delay between lookups of a name while no seed answers.
-const MIN_BACKOFF: Duration = Duration::from_secs(1);
-/// The maximum delay between lookups of a name while the node has no live peer.
-const MAX_BACKOFF_ALONE: Duration = Duration::from_secs(8);
-/// The minimum time between two scans of the member table for live seeds and peers.
-const CONTACT_PERIOD: Duration = Duration::from_secs(1);
 
 type Answer = io::Result<Vec<SocketAddr>>;
 
@@ -35,10 +30,9 @@ type Answer = io::Result<Vec<SocketAddr>>;
 /// own schedule, and up to 16 lookups run at a time, so a slow name does not delay the others. A
 /// name is resolved again:
 ///
-/// - after `Config::resolve_every`, while a seed is a live member;
-/// - after 2 s, if its lookup failed;
-/// - otherwise after 1 s, 2 s, 4 s and so on, because the answer may be stale. The delay grows to
-///   `Config::resolve_every`, but only to 8 s while the node has no live peer.
+/// - after one gossip interval, while the node [asks for it](Node::names_to_resolve). A joining
+///   node waits 2 s instead, because many may start at once;
+/// - otherwise after `Config::resolve_every`.
 #[derive(Debug)]
 pub struct Resolver {
     seeds: SeedList,
@@ -48,8 +42,11 @@ pub struct Resolver {
     schedules: BTreeMap<String, Schedule>,
     /// The names with a lookup in progress, including those that are no longer seeds.
     running: BTreeSet<String>,
-    contact: Contact,
-    next_scan: Instant,
+    /// The names that the node asked for at the last `poll`.
+    wanted: Vec<String>,
+    /// The delay between lookups of those names.
+    retry: Duration,
+    interval: Duration,
     /// When the next lookup is due. `None` if only the end of a lookup can start one.
     deadline: Option<Instant>,
     is_changed: bool,
@@ -63,58 +60,18 @@ pub struct Resolver {
     logger: Logger,
 }
 
-/// Whether the node's live peers include a seed, only other members, or nobody.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Contact {
-    Seed,
-    OtherMembers,
-    Nobody,
-}
-
-impl Contact {
-    fn of(node: &Node) -> Self {
-        let mut contact = Self::Nobody;
-        for member in node.members().filter(|member| member.id() != node.id()) {
-            if !matches!(member.status(), Status::Down | Status::Left) {
-                if node.seeds().contains(&member.address()) {
-                    return Self::Seed;
-                }
-                contact = Self::OtherMembers;
-            }
-        }
-        contact
-    }
-}
-
 /// The state that determines when one seed name is next resolved.
 #[derive(Clone, Copy, Debug, Default)]
 struct Schedule {
     /// When the latest lookup ended.
     ended: Option<Instant>,
     has_failed: bool,
-    /// The current delay between lookups while no seed answers.
-    backoff: Duration,
 }
 
 impl Schedule {
-    fn due(&self, contact: Contact, period: Duration) -> Instant {
-        let backoff = self.backoff.max(MIN_BACKOFF).min(period);
-        let delay = match contact {
-            _ if self.has_failed => RETRY,
-            Contact::Seed => period,
-            Contact::OtherMembers => backoff,
-            Contact::Nobody => backoff.min(MAX_BACKOFF_ALONE),
-        };
+    fn due(&self, delay: Duration) -> Instant {
         let due = self.ended.map(|ended| ended.saturating_add(delay));
         due.unwrap_or(Instant::ORIGIN)
-    }
-
-    fn on_lookup(&mut self, now: Instant, has_failed: bool) {
-        self.ended = Some(now);
-        self.has_failed = has_failed;
-        if !has_failed {
-            self.backoff = self.backoff.saturating_mul(2).max(MIN_BACKOFF);
-        }
     }
 }
 
@@ -131,8 +88,9 @@ impl Resolver {
             published: None,
             schedules: BTreeMap::new(),
             running: BTreeSet::new(),
-            contact: Contact::Nobody,
-            next_scan: Instant::ORIGIN,
+            wanted: Vec::new(),
+            retry: RETRY,
+            interval: config.node.interval,
             deadline: None,
             is_changed: false,
             period: config.resolve_every.max(RETRY),
@@ -186,17 +144,14 @@ impl Resolver {
     /// Passes the results of finished lookups to the node and to `faults.unresolved`, and starts
     /// the lookups that are due. Returns when the next one is due.
     ///
-    /// Call it in every turn of the event loop, before the node's `poll_transmit`. It is O(1),
-    /// except for one scan of the member table per second.
+    /// Call it in every turn of the event loop, before the node's `poll_transmit`. Its cost
+    /// does not depend on the number of members.
     pub fn poll(&mut self, now: Instant, node: &mut Node, faults: &mut Faults) -> Option<Instant> {
         self.logger.flush(now);
         while let Ok((name, answer)) = self.answers.try_recv() {
             self.on_answer(now, &name, answer);
         }
-        if now >= self.next_scan && !self.schedules.is_empty() {
-            self.next_scan = now.saturating_add(CONTACT_PERIOD);
-            self.on_contact(Contact::of(node));
-        }
+        self.review_wanted(node);
         if self.is_changed || self.deadline.is_some_and(|due| due <= now) {
             self.start_lookups(now);
             self.publish(now, node, faults);
@@ -259,19 +214,29 @@ impl Resolver {
             }
             (None, false) => {}
         }
-        schedule.on_lookup(now, failure.is_some());
+        schedule.ended = Some(now);
+        schedule.has_failed = failure.is_some();
     }
 
-    fn on_contact(&mut self, contact: Contact) {
-        // A loss of contact restarts the backoff.
-        let is_lost = self.contact == Contact::Seed || contact == Contact::Nobody;
-        if contact != self.contact && is_lost {
-            for schedule in self.schedules.values_mut() {
-                schedule.backoff = Duration::ZERO;
-            }
+    fn review_wanted(&mut self, node: &Node) {
+        let retry = match node.standing() {
+            Standing::Joining => RETRY,
+            _ => self.interval,
+        };
+        if retry != self.retry || !node.names_to_resolve(&self.seeds).eq(&self.wanted) {
+            let names = node.names_to_resolve(&self.seeds);
+            self.wanted = names.map(str::to_owned).collect();
+            self.retry = retry;
+            self.is_changed = true;
         }
-        self.is_changed |= contact != self.contact;
-        self.contact = contact;
+    }
+
+    fn delay(&self, name: &String) -> Duration {
+        if self.wanted.contains(name) {
+            self.retry.min(self.period)
+        } else {
+            self.period
+        }
     }
 
     /// Starts the most overdue lookups, and sets the deadline for the others.
@@ -280,7 +245,7 @@ impl Resolver {
         while self.running.len() < MAX_LOOKUPS {
             let idle = self.schedules.iter();
             let idle = idle.filter(|(name, _)| !self.running.contains(*name));
-            let due = idle.map(|(name, schedule)| (schedule.due(self.contact, self.period), name));
+            let due = idle.map(|(name, schedule)| (schedule.due(self.delay(name)), name));
             let Some((due, name)) = due.min() else { return };
             if due > now {
                 self.deadline = Some(due);

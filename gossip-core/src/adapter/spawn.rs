@@ -60,9 +60,8 @@ pub struct Config {
     /// Where to find the cluster, each a [`Seed`](crate::Seed) as text, after the addresses in
     /// `node.seeds`. The adapter resolves names periodically.
     pub seeds: Vec<String>,
-    /// The period of the lookups of seed names, at least 2 s. Default 60 s, a common DNS TTL. A
-    /// failed lookup is retried after 2 s. While no seed is a live member, lookups back off
-    /// exponentially from 1 s to this period, or to 8 s if the node has no live peer.
+    /// The period of the lookups of seed names, at least 2 s. Default 60 s, a common DNS TTL. The
+    /// name of a silent or absent seed is looked up [earlier](Node::names_to_resolve).
     pub resolve_every: Duration,
     /// The built-in transport. Default [`TransportKind::Udp`].
     pub transport: TransportKind,

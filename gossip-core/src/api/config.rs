@@ -159,10 +159,11 @@ pub struct Config {
     /// example after a DNS lookup. A node without seeds then does not start a cluster. Default
     /// `false`.
     pub seeds_to_come: bool,
-    /// Whether this node may start a cluster when none of its seeds answers, and at once if it has
-    /// none. It is then [ready](crate::Node::readiness) even if its cluster is only out of reach, so
-    /// set it for the first start of one node at most. It contacts its seeds either way. Default
-    /// `false`.
+    /// Whether this node starts a cluster without waiting for a running one: at once if it has no
+    /// seeds, as soon as it meets another new node, or when no seed has answered for three
+    /// intervals. It is then [ready](crate::Node::readiness) even if its cluster is only out of
+    /// reach, so set it for the first start of one node at most. It contacts its seeds either way.
+    /// Default `false`.
     pub bootstrap: bool,
     /// The number of members that the node must know before it completes its join, counting itself
     /// and members that are live, joining or down. Set it when the cluster size is known, so that

@@ -153,8 +153,8 @@ pub enum Event {
     },
 
     // Follow this node.
-    /// This node has finished joining and announced itself. This also happens when no seed answers:
-    /// only [`JoinCause::Learned`] means that it knows the cluster.
+    /// This node has joined or started a cluster, and has announced itself. A node whose seeds do
+    /// not answer does not emit this, unless it has [`bootstrap`](crate::Config::bootstrap).
     ///
     /// [`Event::MemberUp`] precedes this event for each member counted in it. A node never emits
     /// `MemberUp` for itself.
@@ -604,8 +604,8 @@ pub enum JoinCause {
     Incomplete,
     /// It has no seeds, so it starts a new cluster.
     NoSeeds,
-    /// No seed answered: the node is the first of its cluster, or cannot reach its seeds. It keeps
-    /// retrying.
+    /// No seed answered, so it starts a new cluster: it has
+    /// [`bootstrap`](crate::Config::bootstrap), or no seed but itself. It keeps contacting its seeds.
     NoAnswer,
 }
 

@@ -49,7 +49,7 @@ fn log_join(env: &Env, logger: &mut Logger, event: &Event) {
     let is_only_seed = || !seeds.is_empty() && seeds.iter().all(|seed| *seed == env.address);
     match event {
         Event::Joined { cause, .. } if *cause == JoinCause::NoAnswer && !is_only_seed() => {
-            log!(warn, logger, "join", "no seed answered; running alone and retrying" as reported,
+            log!(warn, logger, "join", "no seed answered; started a cluster" as reported,
                 seeds = ?seeds);
         }
         Event::Joined { members, cause } => {

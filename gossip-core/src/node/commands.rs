@@ -131,6 +131,7 @@ impl Node {
             #[cfg(feature = "map")]
             Command::MarkSynced => {
                 self.shared_map.mark_synced();
+                self.local.force_join(env, effects);
                 Ok(())
             }
             #[cfg(not(feature = "map"))]

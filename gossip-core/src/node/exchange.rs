@@ -44,7 +44,9 @@ impl Node {
         if trust == StepTrust::Ignored {
             return;
         }
-        (self.local.arrivals).on_exchange(&self.env, &self.members, source.sender);
+        self.local
+            .arrivals
+            .record(&self.env, &self.members, source.sender);
         if head.is_syn() {
             // An echo shows that the SYN was sent after any pause.
             let backlog = &mut self.anti_entropy.backlog;
@@ -319,6 +321,7 @@ impl Node {
             self.failure.cancel_refusal(env, id);
             self.failure.on_progress(members, effects, id);
         }
+        self.local.on_member_changed(env, members, effects, id);
         #[cfg(feature = "queries")]
         self.queries.requester.review(members, effects, Some(id));
         #[cfg(feature = "map")]

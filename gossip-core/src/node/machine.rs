@@ -40,6 +40,7 @@ use crate::model::member_log::log::Log;
 use crate::model::member_log::table_hash::HashKey;
 use crate::model::membership::Table;
 use crate::protocol::anti_entropy::AntiEntropy;
+use crate::protocol::anti_entropy::absent_seeds::AbsentSeeds;
 #[cfg(feature = "broadcast-channel")]
 use crate::protocol::broadcast::Channel;
 use crate::protocol::clock_skew::ClockSkew;
@@ -182,6 +183,7 @@ pub struct Node {
     pub(super) large_paths: Option<LargePaths>,
     pub(super) failure: Failure,
     pub(super) anti_entropy: AntiEntropy,
+    pub(super) absent_seeds: AbsentSeeds,
     pub(super) push: Push,
     pub(super) removal: Removal,
     pub(super) local: Local,
@@ -298,6 +300,7 @@ impl Node {
         let mut node = Self {
             failure: Failure::new(config),
             anti_entropy: AntiEntropy::default(),
+            absent_seeds: AbsentSeeds::default(),
             push: Push::default(),
             removal: Removal::default(),
             local: Local::new(),

@@ -1,24 +1,28 @@
 //! The readiness view, and the seed list that it depends on.
 
+use core::net::SocketAddr;
+
 use super::machine::Node;
 use crate::api::command::Command;
 use crate::api::seed::SeedList;
 use crate::base::time::Instant;
+use crate::protocol::local::Standing;
 use crate::protocol::local::readiness::{MapSync, Readiness};
 
 /// # Joining and leaving
 impl Node {
     /// Whether this node has joined its cluster and has the shared map, or why not. O(1).
     ///
-    /// A node is ready once it has found a member and caught up with the map. Without another
-    /// member, it is ready only if it may start a cluster:
+    /// A node is ready once it has found a member that is up, and has caught up with the map. The
+    /// first time that a node with a map is ready, it emits `Event::MapSynced`.
     ///
-    /// - [`Config::bootstrap`](crate::Config::bootstrap) is set; or
-    /// - it has no seed but itself, [none are to come](crate::Config::seeds_to_come), and no member
-    ///   has called it for three intervals.
+    /// If it finds none, it starts a cluster. It first [waits](Readiness::AwaitingCluster) for three
+    /// intervals plus [`acceptable_pause`](crate::Config::acceptable_pause), because it may have
+    /// restarted beside a running cluster. It skips that wait with
+    /// [`Config::bootstrap`](crate::Config::bootstrap), or if it has restored a synced map.
     ///
-    /// The same applies to a node that was restored from a store. The first time that a node with a
-    /// map is ready, it emits `Event::MapSynced`.
+    /// A node starts a cluster without any peer only if it has `bootstrap`, or if it has no seed but
+    /// itself and [none are to come](crate::Config::seeds_to_come).
     ///
     /// A ready node stays ready until it leaves, even while it [is isolated](Self::is_isolated).
     /// The exception is a node that became ready before it found its cluster: it is
@@ -70,14 +74,43 @@ impl Node {
 
     /// Starts a cluster at once, if this new node has neither seeds nor stored members.
     ///
-    /// Such a node otherwise waits three intervals, because it may have restarted while its
-    /// cluster still runs. Call this only if no member can know its address, as on a port that the
+    /// Such a node otherwise [waits](Readiness::AwaitingCluster), because it may have restarted
+    /// while its cluster still runs. Call this only if no member can know its address, as on a port that the
     /// system has just picked. The adapters do so.
     pub fn start_alone(&mut self) {
         let (env, members, effects) = (&self.env, &mut self.members, &mut self.effects);
         self.local.start_alone(env, members, &self.clocks, effects);
         self.settle();
         self.apply_effects();
+    }
+
+    /// Lets a new node start a cluster without waiting for a running one, but only where it would
+    /// do so after that wait. For the first start of a simulated cluster; exempt from the
+    /// compatibility promise.
+    #[cfg(feature = "unstable")]
+    #[doc(hidden)]
+    pub const fn skip_start_wait(&mut self) {
+        self.local.skip_start_wait();
+    }
+
+    /// The names in `list` to look up again within one interval, because their seeds may have
+    /// moved. Pass the results to [`handle_seeds`](Self::handle_seeds).
+    ///
+    /// A name is listed while a heartbeat from one of its addresses is late. If its lookup has failed
+    /// or one of its addresses has no live member, about three members per datacenter list it at a
+    /// time. A joining node lists all names. The view can change with any input. O(addresses ×
+    /// neighbours).
+    pub fn names_to_resolve<'a>(&'a self, list: &'a SeedList) -> impl Iterator<Item = &'a str> {
+        let is_joining = self.local.standing() == Standing::Joining;
+        let is_missed = |seed: &SocketAddr| {
+            self.absent_seeds.addresses().contains(seed)
+                || self.failure.misses_heartbeat_from(&self.members, *seed)
+        };
+        list.lookups()
+            .filter_map(move |(name, addresses, has_failed)| {
+                let is_retried = has_failed && self.absent_seeds.is_own_turn();
+                (is_joining || is_retried || addresses.iter().any(is_missed)).then_some(name)
+            })
     }
 
     /// Whether reads of the map show the cluster's data, rather than a map that has not arrived.
@@ -109,6 +142,24 @@ impl Node {
             // The names that were to provide the seeds have been withdrawn.
             self.env.config.seeds_to_come = false;
         }
+    }
+
+    /// Advances the wait for a running cluster, at the end of an input.
+    pub(super) fn review_join(&mut self) {
+        if self.local.standing() != Standing::Joining {
+            return;
+        }
+        #[cfg(feature = "map")]
+        if self.has_cluster_map() {
+            self.local.skip_start_wait();
+        }
+        // A leaving member no longer declares itself up, but it hands its basis over.
+        #[cfg(feature = "map")]
+        if self.shared_map.map().has_basis() {
+            self.local.on_cluster_found();
+        }
+        self.local
+            .review_join(&self.env, &self.members, &mut self.effects);
     }
 
     /// Advances the initial sync and what depends on it, at the end of an input.

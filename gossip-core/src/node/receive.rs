@@ -207,6 +207,7 @@ impl Node {
         };
         let to = weight.receiver(from, sender);
         self.local.on_answer();
+        self.local.on_caller(&self.env, &self.members, sender);
         #[cfg(feature = "map")]
         self.shared_map.on_datagram(&self.env);
         // A member that has contacted this node, typically as its seed, answers a ping with a SYN.

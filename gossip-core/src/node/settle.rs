@@ -99,6 +99,7 @@ impl Node {
             #[cfg(feature = "map")]
             self.shared_map.on_joined();
         }
+        self.review_join();
         self.review_readiness();
         #[cfg(feature = "map")]
         (self.shared_map).review_steps(&self.env, &self.members, &mut self.effects);

@@ -156,6 +156,7 @@ impl Node {
             node.removal.removed_addresses.record(id, address);
         }
         node.stored = Some(Box::new(stored));
+        node.review_join();
         Ok(node)
     }
 

@@ -162,6 +162,15 @@ impl Node {
         if node.is_joining() {
             // A joining node keeps asking seeds until it has learned the table.
             self.local.contact_seeds(env, members, effects);
+        } else {
+            let is_own = |seed| self.local.is_own_seed(env, seed);
+            self.absent_seeds.on_round(env, members, is_own);
+            // A lone node has contacted all of its seeds already.
+            if members.table.live_len() > 1 {
+                for seed in self.absent_seeds.addresses() {
+                    effects.begin_exchange(env, *seed);
+                }
+            }
         }
         for at in removed_addresses {
             self.removal.contact_removed(env, members, effects, at);

@@ -211,9 +211,10 @@ pub(crate) fn attribute_glob(text: &str) -> Result<(Key, String), Box<dyn Error 
 }
 
 /// The events that the agent emits in addition to the node's.
-pub(super) const AGENT_EVENTS: [&str; 14] = [
+pub(super) const AGENT_EVENTS: [&str; 15] = [
     "started",
     "ready",
+    "not_ready",
     "seed_unresolved",
     "seed_silent",
     "datagrams_refused",

@@ -176,6 +176,7 @@ impl ReadinessInputs {
         let alone = match readiness {
             Readiness::SeedsUnresolved => Some(seeds(Verdict::Crit, "no seed name resolves")),
             Readiness::NoSeedAnswered => Some(seeds(Verdict::Crit, "no seed answers")),
+            Readiness::AwaitingCluster => Some(seeds(Verdict::Crit, &readiness.to_string())),
             _ => is_alone.then(|| seeds(Verdict::Warn, "no seed answers")),
         };
         let more = [isolated, settled, alone].into_iter().flatten();

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use gossip_mio::gossip_core::{Event, Node, NodeId};
+use gossip_mio::gossip_core::{Event, Node, NodeId, Readiness};
 use gossip_mio::{Config, Events, Faults, HandOver, Handle, NoEvent, TransportKind};
 
 use super::change_rate::ChangeRate;
@@ -112,6 +112,7 @@ impl EventLoop {
         let mut faults = Faults::default();
         let mut looked = Instant::now();
         let (mut may_be_ready, mut was_ready) = (false, false);
+        let mut readiness = Readiness::Joining;
         let (mut period, mut has_events) = (CHECK_INTERVAL, false);
         loop {
             match self.change_rate.next(&mut events, period) {
@@ -133,6 +134,9 @@ impl EventLoop {
             if looked.elapsed() >= period {
                 looked = Instant::now();
                 self.run_periodic_checks(&mut faults);
+                if !was_ready {
+                    self.report_readiness(&mut readiness);
+                }
                 let is_idle = !mem::take(&mut has_events) && was_ready && self.can_idle();
                 period = match is_idle {
                     true => IDLE_CHECK_INTERVAL,
@@ -259,15 +263,23 @@ impl EventLoop {
         }
         let mut line = Line::of(event, &self.names);
         line = self.profiles.handle_event(&self.handle, event, line);
-        if matches!(event, Event::Joined { .. } | Event::MapSynced) {
-            line = line.qualified_by(self.handle.read(Node::readiness));
-        }
         if *event == Event::LeaveCompleted
             && self.handle.read(Node::hand_over) == Some(HandOver::NoPeer)
         {
             line = line.with_details("this node has left; no member stays to take its data");
         }
         self.print(line);
+    }
+
+    /// Logs why the node is not ready, if that differs from the `reported` state.
+    fn report_readiness(&mut self, reported: &mut Readiness) {
+        let readiness = self.handle.read(Node::readiness);
+        if readiness != *reported
+            && let Some(line) = Line::not_ready(readiness)
+        {
+            *reported = readiness;
+            self.print(line);
+        }
     }
 
     fn print(&mut self, line: Line) {

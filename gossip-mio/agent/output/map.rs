@@ -90,6 +90,9 @@ pub(crate) fn unsynced_reason(node: &Node) -> (String, String) {
         Readiness::NoSeedAnswered | Readiness::SeedsUnresolved => {
             "check the seeds with gossip status, or start the first node of a new cluster with --bootstrap"
         }
+        Readiness::AwaitingCluster => {
+            "retry after gossip wait --synced, or start the first node of a new cluster with --bootstrap"
+        }
         Readiness::AwaitingMembers => "start the other members, or lower --expect",
         Readiness::Leaving | Readiness::Left => "use another agent",
         _ => "retry after gossip wait --synced",

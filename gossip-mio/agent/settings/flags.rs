@@ -59,8 +59,8 @@ pub(crate) struct Flags {
     #[arg(long = "seed", env = "GOSSIP_SEED", value_delimiter = ',', value_name = "HOST[:PORT]", value_parser = parse::item(str::parse::<String>))]
     seeds: Vec<String>,
 
-    /// Let this node start a cluster if no seed answers. Otherwise a node with a seed other than
-    /// itself is not ready until it finds a member
+    /// Start a new cluster without waiting for a running one, even if no seed answers. For the
+    /// first start of one node
     #[arg(long, env = "GOSSIP_BOOTSTRAP", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
     bootstrap: Option<bool>,
 
@@ -88,7 +88,7 @@ pub(crate) struct Flags {
     former_key: Option<String>,
 
     /// Run a trial: on loopback only, in memory unless --state is set, and with values in the log
-    /// and on HTTP
+    /// and on HTTP. Without seeds, it implies --bootstrap
     #[arg(long, env = "GOSSIP_DEV", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
     dev: Option<bool>,
 

@@ -278,6 +278,8 @@ impl Settings {
         self.name()?;
         let mut node = self.node.clone();
         node.protocol = self.protocol.clone();
+        // A trial's first agent does not wait for a running cluster.
+        node.bootstrap |= self.dev && node.seeds.is_empty() && !node.seeds_to_come;
         let mut config = node.into_config().map_err(|missing| {
             Failure::Usage(match missing {
                 Incomplete::Tls(key) => format!(

@@ -28,7 +28,8 @@ fn an_agent_with_a_wrong_key_cluster_or_seed_port_is_not_ready() {
         &["--seed", &wrong_port],
     ] {
         let (a, http) = readable("a", arguments);
-        assert_eq!(a.wait_for("joined", |_| true)["cause"], "no_answer");
+        let reported = a.wait_for("not_ready", |_| true);
+        assert_eq!(reported["readiness"], "no_seed_answered");
 
         let status = a.json(&["status"]);
         assert_eq!(status["readiness"], "no_seed_answered");
@@ -48,10 +49,48 @@ fn an_agent_with_a_wrong_key_cluster_or_seed_port_is_not_ready() {
             assert_eq!(wait.status.code(), Some(4));
             assert!(stderr(&wait).contains("no seed"), "{wait:?}");
         }
-        let kinds = "--kind=joined";
+        let kinds = "--kind=not_ready";
         let events = done(&a, &["events", "--since=1h", "--count=1", kinds]);
         assert!(events.contains("use --bootstrap"), "{events}");
-        assert!(a.logged("map_synced").is_empty());
+        assert!(a.logged("joined").is_empty() && a.logged("map_synced").is_empty());
+    }
+}
+
+/// Starts an agent without seeds at the address of one that has been killed.
+fn restarted(interval: &str, more: &[&str]) -> Agent {
+    let address = Agent::start("a", &[]).address.clone();
+    let arguments = [&["--bind", &address, "--interval", interval], more].concat();
+    Agent::run(gossip(&[]), "a", &arguments)
+}
+
+#[test]
+fn an_agent_says_why_it_waits_before_it_starts_a_cluster() {
+    let a = restarted("30s", &[]);
+    let reported = a.wait_for("not_ready", |_| true);
+    assert_eq!(reported["readiness"], "awaiting_cluster");
+    assert_eq!(a.json(&["status"])["readiness"], "awaiting_cluster");
+    for command in [
+        &["status"][..],
+        &["check"],
+        &["wait", "--ready", "--timeout", "1ms"],
+        &["get", "key", "--timeout", "1ms"],
+    ] {
+        let output = a.cli(command);
+        let text = stdout(&output) + &stderr(&output);
+        assert!(text.contains("a running cluster"), "{command:?}: {text}");
+    }
+}
+
+#[test]
+fn a_trial_without_seeds_starts_a_cluster_at_once() {
+    done(&restarted("30s", &["--dev"]), &["wait", "--ready"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn the_default_timeouts_outlast_the_wait_for_a_running_cluster() {
+    for command in [&["wait", "--ready"][..], &["ls"], &["query", "role"]] {
+        done(&restarted("1s", &[]), command);
     }
 }
 
@@ -61,7 +100,7 @@ fn an_agent_that_finds_its_cluster_late_becomes_ready_with_the_map() {
     done(&a, &["put", "color=blue"]);
     let (_socket, silent) = silent_seed();
     let b = Agent::start("b", &["--seed", &silent]);
-    b.wait_for("joined", |_| true);
+    b.wait_for("not_ready", |_| true);
     done(&b, &["join", &a.address]);
     b.wait_for("ready", |_| true);
     assert_eq!(done(&b, &["get", "color"]).trim(), "blue");

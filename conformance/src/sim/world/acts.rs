@@ -1,6 +1,8 @@
 //! Applies external actions to the world.
 
-use gossip_core::{Capability, Command, CommandError, Identity, Instant, Node, RestoreError};
+use gossip_core::{
+    Capability, Command, CommandError, Identity, Instant, Node, RestoreError, Standing,
+};
 
 use super::{World, fate};
 use crate::forge;
@@ -94,8 +96,17 @@ impl World {
         None
     }
 
+    /// Whether no node has come up or ended yet, so that there is no running cluster to wait for.
+    fn is_new_cluster(&self) -> bool {
+        self.hosts.iter().all(|host| match host.node() {
+            Some(node) => host.starts == 1 && node.standing() == Standing::Joining,
+            None => host.starts == 0,
+        })
+    }
+
     fn start(&mut self, id: HostId) -> Option<HostId> {
         let (now, seeds) = (self.now, self.seeds);
+        let is_new_cluster = self.is_new_cluster();
         let host = self.host_mut(id)?;
         if host.node().is_some() {
             return None;
@@ -123,6 +134,9 @@ impl World {
         let mut node = node.expect("checked when the host was added");
         if host.starts == 1 {
             node.start_alone();
+        }
+        if is_new_cluster {
+            node.skip_start_wait();
         }
         if !host.omitted.is_empty() {
             node.emulate_build_without(&host.omitted);

@@ -1,7 +1,7 @@
 use std::sync::{Arc, Mutex};
 use std::task::Wake;
 
-use gossip_core::{Command, UnixTime};
+use gossip_core::{Command, Status, UnixTime};
 
 use super::*;
 
@@ -64,6 +64,21 @@ impl Fixture {
         }
     }
 
+    /// The first node of a cluster.
+    fn first(port: u16) -> Self {
+        let mut fixture = Self::new(port, &[]);
+        fixture.node.start_alone();
+        fixture
+    }
+
+    /// Runs the node's timers, without a network.
+    fn run_for(&mut self, time: Duration) {
+        self.now = self.now.saturating_add(time);
+        while let Some(due) = self.node.poll_timeout().filter(|due| *due <= self.now) {
+            self.node.handle_timeout(due);
+        }
+    }
+
     fn poll(&mut self) -> Option<Instant> {
         self.resolver
             .poll(self.now, &mut self.node, &mut self.faults)
@@ -110,30 +125,31 @@ impl Fixture {
 }
 
 #[test]
-fn names_are_resolved_with_backoff_while_no_seed_answers() {
-    // A node that is its own seed has not been answered either.
+fn a_joining_node_resolves_its_names_every_two_seconds() {
     let mut alone = Fixture::new(1, &["stale:2", "10.0.0.1:1"]);
-    assert_eq!(alone.delays(), [1, 2, 4, 8, 8, 8]);
+    assert_eq!(alone.delays(), [2, 2, 2]);
 }
 
 #[test]
-fn the_backoff_grows_to_the_period_for_a_node_with_other_peers() {
-    let mut a = Fixture::new(1, &["stale:9"]);
-    a.meet(&mut Fixture::new(2, &["10.0.0.1:1"]));
-    assert_eq!(a.delays(), [1, 2, 4, 8, 16, 32, 60, 60]);
+fn a_member_resolves_the_name_of_an_absent_seed_once_per_interval() {
+    let mut a = Fixture::new(1, &["stale:9", "10.0.0.1:2"]);
+    a.settle(0);
+    a.meet(&mut Fixture::first(2));
+    a.run_for(Duration::from_millis(1200));
+    assert_eq!(a.delays::<4>()[1..], [1, 1, 1]);
 }
 
 #[test]
-fn a_live_seed_ends_the_backoff_and_its_loss_restarts_it() {
+fn the_name_of_a_live_seed_is_resolved_early_only_once_its_heartbeat_is_late() {
     let mut a = Fixture::new(1, &["seed:2"]);
     a.settle(0);
-    a.meet(&mut Fixture::new(2, &[]));
-    a.now = a.now.saturating_add(CONTACT_PERIOD);
-    assert_eq!(a.delays(), [59, 60, 60, 60]);
+    a.meet(&mut Fixture::first(2));
+    assert_eq!(a.poll(), Some(a.now.saturating_add(LIMIT)));
 
-    a.settle(0);
-    a.resolver.on_contact(Contact::Nobody);
-    assert_eq!(a.poll(), Some(a.now.saturating_add(MIN_BACKOFF)));
+    a.run_for(Duration::from_secs(3));
+    let seed = a.node.members().find(|it| it.address() == at(2)).unwrap();
+    assert_ne!(seed.status(), Status::Down);
+    assert_eq!(a.delays(), [1, 1, 1]);
 }
 
 #[test]

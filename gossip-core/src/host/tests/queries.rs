@@ -16,6 +16,7 @@ impl Pair {
             [("a", 1), ("b", 2)].map(|(name, n)| {
                 let mut config = Config::new(name, SocketAddr::from(([10, 0, 0, n], 7946)));
                 config.node.seeds = vec!["10.0.0.1:7946".parse().unwrap()];
+                config.node.bootstrap = n == 1;
                 let (clock, network) = (Arc::new(CLOCK), Box::new(NoNames));
                 start(&config, config.bind, [n; 32], clock, network, None).unwrap()
             });

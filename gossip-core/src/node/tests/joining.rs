@@ -38,7 +38,7 @@ fn node_waits_for_unresolved_seeds() {
 
     let mut in_vain = waiting();
     in_vain.handle_timeout(at(4_000));
-    assert_eq!(in_vain.standing(), Standing::Up);
+    assert_eq!(in_vain.standing(), Standing::Joining);
 }
 
 #[test]
@@ -78,8 +78,11 @@ fn unanswered_seeds_are_retried_with_backoff() {
 }
 
 #[test]
-fn a_node_whose_seeds_are_silent_announces_itself_after_three_rounds() {
-    let mut node = node_with_seed("b", 2, 1);
+fn a_bootstrap_node_whose_seeds_are_silent_announces_itself_after_three_rounds() {
+    let mut node = node_with("b", 2, |config| {
+        config.seeds = [address(1)].into();
+        config.bootstrap = true;
+    });
     while let Some(due) = node.poll_timeout().filter(|due| *due <= at(3_000)) {
         assert_eq!(node.standing(), Standing::Joining);
         node.handle_timeout(due);

@@ -7,6 +7,7 @@ fn encrypted_pair() -> [Node; 2] {
     let mut nodes = [("a", 1), ("b", 2)].map(|(name, port)| {
         node_with(name, port, |config| {
             config.seeds = [address(1)].into();
+            config.bootstrap = port == 1;
             config.keys = [crate::SecretKey::new([7; 32])].into();
         })
     });

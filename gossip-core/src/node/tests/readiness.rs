@@ -6,10 +6,17 @@ use super::*;
 use crate::api::seed::SeedList;
 use crate::node::Readiness;
 
-/// The readiness of the node at port 2 after the join timeout.
+/// Runs the node's timers up to a time.
+fn run_until(node: &mut Node, millis: u64) {
+    while let Some(due) = node.poll_timeout().filter(|due| *due <= at(millis)) {
+        node.handle_timeout(due);
+    }
+}
+
+/// The readiness of the node at port 2 after the wait for a running cluster.
 fn alone(change: impl FnOnce(&mut Config)) -> Readiness {
     let mut node = node_with("b", 2, change);
-    node.handle_timeout(at(4_000));
+    run_until(&mut node, 6_500);
     node.readiness()
 }
 
@@ -64,6 +71,9 @@ fn a_node_is_ready_alone_once_its_seed_name_resolves_only_to_itself() {
         assert_eq!(node.readiness(), Readiness::NoSeedAnswered);
         list.found("first:1", first.iter().copied(), dual_stack);
         node.handle_seeds(at(4_001), &list);
+        run_until(&mut node, 10_000);
+        assert!(!node.readiness().has_joined(), "members find it only now");
+        run_until(&mut node, 10_501);
         assert_eq!(node.readiness(), expected, "{first:?}");
     }
 }
@@ -76,6 +86,8 @@ fn a_node_whose_seed_names_are_withdrawn_starts_a_cluster() {
     node.handle_timeout(at(4_000));
     assert_eq!(node.readiness(), Readiness::SeedsUnresolved);
     node.handle_seeds(at(4_000), &SeedList::default());
+    assert_eq!(node.readiness(), Readiness::AwaitingCluster);
+    run_until(&mut node, 10_500);
     assert_eq!(node.readiness(), Readiness::Ready);
 }
 
@@ -104,7 +116,33 @@ fn a_node_recognises_itself_as_its_only_seed_under_another_address() {
         });
         let (_, datagram) = next(&mut node, at(0)).unwrap();
         node.handle_datagram(at(1), from.parse().unwrap(), &datagram);
-        node.handle_timeout(at(4_000));
+        run_until(&mut node, 7_000);
         assert_eq!(node.readiness(), expected, "{seeds:?}");
     }
+}
+
+#[test]
+fn the_wait_for_a_running_cluster_outlasts_the_tolerated_pause() {
+    for (acceptable_pause, wait) in [(0.0, 3_000), (3.5, 6_500), (60.0, 63_000)] {
+        let mut node = node_with("b", 2, |config| {
+            config.seeds = [address(2)].into();
+            config.acceptable_pause = acceptable_pause;
+        });
+        run_until(&mut node, wait - 1);
+        assert_eq!(node.readiness(), Readiness::AwaitingCluster);
+        run_until(&mut node, wait);
+        assert_eq!(node.readiness(), Readiness::Ready);
+    }
+}
+
+#[test]
+#[cfg(feature = "map")]
+fn marking_a_lone_node_as_synced_makes_it_join() {
+    let mut node = node_with_seed("b", 2, 1);
+    run_until(&mut node, 20_000);
+    assert_eq!(node.readiness(), Readiness::NoSeedAnswered);
+    node.handle_command(at(20_000), Command::MarkSynced)
+        .unwrap();
+    run_until(&mut node, 20_001);
+    assert_eq!(node.readiness(), Readiness::Ready);
 }

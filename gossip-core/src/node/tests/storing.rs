@@ -422,7 +422,7 @@ fn stored_attributes_that_no_longer_fit_are_reported_and_do_not_block_the_start(
 
 #[test]
 fn storing_is_urgent_only_while_something_depends_on_it() {
-    let first = restore("a", 1, WALL, &Records::new(), |_| ()).unwrap();
+    let first = restore("a", 1, WALL, &Records::new(), |it| it.bootstrap = true).unwrap();
     let mut nodes = [first, node_with_seed("b", 2, 1)];
     let poll = |node: &mut Node| (node.is_store_urgent(), node.poll_store()).0;
     assert!(poll(&mut nodes[0]), "the start");

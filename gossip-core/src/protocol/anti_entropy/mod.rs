@@ -4,6 +4,7 @@
 //! [`AntiEntropy`] owns the partial deltas and the little state that is kept between exchanges.
 //!
 //! - [round] decides when rounds run and which peers they contact.
+//! - [absent_seeds] selects the seeds that a round looks for.
 //! - [encoding] decides what a SYN contains and encodes the steps, using [items].
 //! - [exchange] is the session between two nodes, and [step] one step of it.
 //! - [updates] advertises recent changes.
@@ -21,6 +22,7 @@
 //! - Answering a step requires no state from earlier steps.
 //! - The memory retained for a datagram is bounded by its length.
 
+pub(crate) mod absent_seeds;
 pub(crate) mod accept;
 pub(crate) mod apply;
 mod backlog;

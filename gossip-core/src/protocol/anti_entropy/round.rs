@@ -7,7 +7,7 @@ use super::machine::AntiEntropy;
 use super::step::capacity;
 use crate::api::config::{DEFAULT_NEIGHBOURS, Dissemination, Mode};
 use crate::base::identity::NodeId;
-use crate::base::time::{Instant, nanos, part};
+use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, Members};
 #[cfg(feature = "map")]
 use crate::model::membership::peers::complete_for_map;
@@ -18,9 +18,6 @@ use crate::protocol::removal::may_return;
 /// The length of a node's startup phase, in gossip intervals. After the whole cluster was shut
 /// down, a member that starts within this phase is still found immediately.
 const STARTUP_INTERVALS: u64 = 10;
-
-/// How many members call an absent first seed in each round, on average.
-const FIRST_SEED_CALLERS: u64 = 3;
 
 /// Rounds per interval while many nodes start at once (rule N2b). With two, one in 25 starts of 100
 /// nodes takes over 4 s at delays of up to 900 ms.
@@ -153,23 +150,6 @@ fn ring_suffices(env: &Env, node: NodeFacts, demand: Demand) -> bool {
         && config.neighbours >= DEFAULT_NEIGHBOURS
 }
 
-/// Contacts the first seed if it is no live member, and it is this node's turn (rule E18).
-///
-/// That seed may have no seeds of its own. After a restart, it then starts a new cluster unless it
-/// is called within three intervals (rule N3b), which the random calls miss once in 20 times.
-fn call_absent_first_seed(env: &Env, members: &Members, effects: &mut Effects) {
-    let round = env.now.as_nanos().checked_div(nanos(env.config.interval));
-    let offset = round.unwrap_or(0).wrapping_mul(FIRST_SEED_CALLERS);
-    let live = u64::try_from(members.table.live_len()).unwrap_or(u64::MAX);
-    let turn = env.own_id.as_u64().wrapping_add(offset).checked_rem(live);
-    if turn.is_some_and(|it| it < FIRST_SEED_CALLERS)
-        && let Some(seed) = env.config.seeds.first()
-        && !members.table.has_live_member_at(*seed)
-    {
-        effects.begin_exchange(env, *seed);
-    }
-}
-
 /// Starts exchanges with `fanout` live members, and with a random choice of down members, members
 /// of other datacenters and seeds. `removed_addresses` is the number of remembered addresses of
 /// absent members; returns the indices of those to contact as well.
@@ -241,14 +221,9 @@ pub(crate) fn contact_peers(
         }
         Seeds::None => {}
     }
-    // A newcomer may not have learned the seed yet, and a crowd of them would load it.
-    let is_settled = !node.is_joining() && !node.has_just_started();
-    if is_settled && !matches!(seeds, Seeds::All | Seeds::One(0)) {
-        call_absent_first_seed(env, members, effects);
-    }
     // Members that stopped with this node may still be starting, and one that has lost its store
     // can only be found by the others. These addresses come from the store.
-    if cfg!(feature = "store") && (node.is_joining() || node.has_just_started()) {
+    if cfg!(feature = "store") && node.has_just_started() {
         return 0..removed_addresses;
     }
     removed.map_or(0..0, |at| at..at.saturating_add(1))

@@ -317,6 +317,16 @@ impl Failure {
         all.find(is_local)
     }
 
+    /// Whether this node observes a live member at `address`, and its heartbeat is late.
+    pub(crate) fn misses_heartbeat_from(&self, members: &Members, address: SocketAddr) -> bool {
+        let late = self
+            .observations
+            .iter()
+            .filter(|o| o.is_overdue() || o.is_silent());
+        late.filter_map(|o| members.table.get(o.id))
+            .any(|it| it.state() == MemberState::Live && it.address() == Some(address))
+    }
+
     /// Whether this node finds a member silent, by its observation or by a probe.
     pub(crate) fn finds_silent(&self, id: NodeId) -> bool {
         finds_silent(&self.observations, &self.probing.probes, id)

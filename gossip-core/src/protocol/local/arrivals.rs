@@ -1,4 +1,4 @@
-//! The processes that this node has answered before its table shows them as live (rule N5b).
+//! The processes that this node has heard before its table shows them as live (rules N3c, N5b).
 //!
 //! One response can make a joining node synced, a round trip or more before its log arrives here.
 
@@ -7,7 +7,7 @@ use crate::base::time::Instant;
 use crate::context::{Env, Members};
 use crate::model::membership::MemberState;
 
-/// The maximum number of arrivals that are remembered. One is enough to make a leave wait.
+/// The maximum number of arrivals that are remembered. One is enough to make a node wait.
 const MAX_ARRIVALS: usize = 4;
 
 /// Intervals of silence after which an arrival counts as dead, about as long as for a member.
@@ -18,8 +18,8 @@ const ARRIVAL_TIMEOUT_INTERVALS: u32 = 5;
 pub(crate) struct Arrivals(heapless::Vec<(Origin, Instant), MAX_ARRIVALS>);
 
 impl Arrivals {
-    /// Records an exchange step from a validated address.
-    pub(crate) fn on_exchange(&mut self, env: &Env, members: &Members, sender: Origin) {
+    /// Records that a process has been heard.
+    pub(crate) fn record(&mut self, env: &Env, members: &Members, sender: Origin) {
         (self.0)
             .retain(|(it, until)| *it != sender && env.now < *until && is_unlisted(members, *it));
         if is_unlisted(members, sender) {

@@ -8,10 +8,12 @@ use super::departure::{Departure, LeaveStage};
 use super::machine::Local;
 use super::readiness::{JOIN_IDLE_INTERVALS, awaits_members};
 use super::standing::Standing;
+use super::start_rule::stands_for_cluster;
 use crate::api::event::{Event, JoinCause};
 use crate::api::hand_over::HandOver;
-use crate::base::identity::Generation;
+use crate::base::identity::{Generation, NodeId};
 use crate::base::logging::{log, log_limited};
+use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime, part};
 use crate::context::{Effects, Env, Members, Timer, count};
 use crate::model::member_log::attribute::{
@@ -41,8 +43,7 @@ pub(crate) enum LeaveStep {
 }
 
 impl Local {
-    /// Starts the join. A node without seeds waits too, for the members of a cluster that it may
-    /// have belonged to before a restart. Only `bootstrap` lets it declare itself up immediately.
+    /// Starts the join. Only a node that has `bootstrap` and no seeds comes up immediately.
     pub(crate) fn begin_joining(
         &mut self,
         env: &Env,
@@ -54,12 +55,87 @@ impl Local {
         if env.config.seeds.is_empty() && !env.config.seeds_to_come {
             self.joining.cause = JoinCause::NoSeeds;
         }
-        let at = env.in_intervals(JOIN_IDLE_INTERVALS);
-        effects.timers.set(Timer::Announce, Some(at));
-        self.joining.latest = env.in_intervals(MAX_JOIN_INTERVALS);
+        self.restart_join_timeouts(env, effects);
         if env.config.bootstrap {
             self.start_alone(env, members, clocks, effects);
         }
+    }
+
+    fn restart_join_timeouts(&mut self, env: &Env, effects: &mut Effects) {
+        self.joining.latest = env.in_intervals(MAX_JOIN_INTERVALS);
+        if !self.joining.retries_seed {
+            let at = env.in_intervals(JOIN_IDLE_INTERVALS);
+            effects.timers.set(Timer::Announce, Some(at));
+        }
+    }
+
+    /// Lets the node start a cluster without waiting for a running one (rule N3c).
+    pub(crate) const fn skip_start_wait(&mut self) {
+        self.joining.search.exempt();
+    }
+
+    /// Lets the node come up without a peer, because the application has declared it synced.
+    #[cfg(feature = "map")]
+    pub(crate) fn force_join(&mut self, env: &Env, effects: &mut Effects) {
+        self.joining.is_forced = true;
+        self.skip_start_wait();
+        if self.standing == Standing::Joining {
+            effects.timers.advance(Timer::Announce, env.next_instant());
+        }
+    }
+
+    /// Whether a joining node has a live peer, or needs none to come up.
+    pub(super) fn has_company(&self, env: &Env, members: &Members) -> bool {
+        let has_learned_cluster = self.joining.search.has_found_cluster() && self.has_peer_table();
+        members.table.live_len() > 1
+            || has_learned_cluster
+            || self.joining.is_forced
+            || self.may_start_cluster(env)
+    }
+
+    /// Begins or abandons the wait for a running cluster. Call it at the end of each input.
+    pub(crate) fn review_join(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        if self.standing != Standing::Joining {
+            return;
+        }
+        if !self.has_company(env, members) {
+            self.joining.search.abandon();
+        } else if self.joining.search.ends_at().is_none() {
+            self.joining.search.begin(env);
+            if effects.timers.get(Timer::Announce).is_none() {
+                self.restart_join_timeouts(env, effects);
+            }
+        }
+    }
+
+    /// Handles a change to a member's log. The first member that is up ends the wait for a cluster.
+    pub(crate) fn on_member_changed(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        id: NodeId,
+    ) {
+        if self.standing != Standing::Joining || self.joining.search.has_found_cluster() {
+            return;
+        }
+        if !stands_for_cluster(env, members, id) {
+            return;
+        }
+        if self.joining.search.is_needed(env) {
+            self.restart_join_timeouts(env, effects);
+            // The tables of other waiting nodes say nothing about that member's cluster.
+            if self.forget_peer_table() {
+                self.joining.cause = JoinCause::Incomplete;
+                effects.begin_exchange_with(env, members, id);
+            }
+        }
+        self.on_cluster_found();
+    }
+
+    /// Records that a cluster runs already.
+    pub(crate) const fn on_cluster_found(&mut self) {
+        self.joining.search.on_cluster_found();
     }
 
     /// Ends the join of a node that has no seeds, and that no peer has contacted.
@@ -71,6 +147,7 @@ impl Local {
         effects: &mut Effects,
     ) {
         if self.joining.cause == JoinCause::NoSeeds {
+            self.skip_start_wait();
             self.announce(env, members, clocks, effects);
         }
     }
@@ -90,6 +167,13 @@ impl Local {
         }
     }
 
+    /// Records the sender of a message, while this node waits for a running cluster.
+    pub(crate) fn on_caller(&mut self, env: &Env, members: &Members, sender: Origin) {
+        if self.standing == Standing::Joining {
+            self.joining.search.callers.record(env, members, sender);
+        }
+    }
+
     /// Extends the join timeout because a response delivered new information.
     pub(crate) fn on_join_progress(&self, env: &Env, effects: &mut Effects) {
         if self.standing == Standing::Joining && !self.joining.retries_seed {
@@ -99,8 +183,16 @@ impl Local {
                 "join",
                 "still learning the member table"
             );
-            let at = env.in_intervals(JOIN_IDLE_INTERVALS);
-            let at = at.min(self.joining.latest).max(env.now);
+            let mut at = env
+                .in_intervals(JOIN_IDLE_INTERVALS)
+                .min(self.joining.latest);
+            // Nodes that start one after another must not postpone the end of the wait.
+            if self.joining.search.is_needed(env)
+                && let Some(ends_at) = self.joining.search.ends_at()
+            {
+                at = at.min(ends_at);
+            }
+            let at = at.max(env.now);
             effects.timers.set(Timer::Announce, Some(at));
         }
     }
@@ -157,9 +249,14 @@ impl Local {
         if core::mem::take(&mut self.joining.retries_seed) && env.now < self.joining.latest {
             self.contact_next_seed(env, effects);
             self.on_join_progress(env, effects);
-        } else {
-            self.announce(env, members, clocks, effects);
+            return;
         }
+        if !self.has_company(env, members) && !self.joining.has_timed_out_alone {
+            self.joining.has_timed_out_alone = true;
+            log!(warn, effects.logger, "join", "no seed answered; retrying" as reported,
+                seeds = ?env.config.seeds);
+        }
+        self.announce(env, members, clocks, effects);
     }
 
     /// Declares a joining node up after a catch-up, if the cluster is large. During a mass join no
@@ -177,8 +274,8 @@ impl Local {
         }
     }
 
-    /// Declares a joining node up, once it knows `Config::expect` members. Does nothing in other
-    /// states.
+    /// Declares a joining node up, once it knows `Config::expect` members, and has found a cluster
+    /// or may start one. Does nothing in other states.
     pub(crate) fn announce(
         &mut self,
         env: &Env,
@@ -194,6 +291,23 @@ impl Local {
                 live = members.table.live_len(), expect = ?env.config.expect);
             let at = env.in_intervals(1);
             return effects.timers.set(Timer::Announce, Some(at));
+        }
+        if !self.has_company(env, members) {
+            // `review_join` sets the timer again once that changes.
+            return;
+        }
+        if !self.joining.search.is_over(env) {
+            if let Some(at) = self.joining.search.ends_at() {
+                effects.timers.advance(Timer::Announce, at);
+            }
+            return;
+        }
+        // On a slow link, the log of a member that has called in time may still be under way.
+        let search = &self.joining.search;
+        let awaits_caller = search.is_needed(env) && search.callers.is_pending(env, members);
+        if awaits_caller && env.now < self.joining.latest {
+            let at = env.now + part(env.config.interval, 4);
+            return effects.timers.advance(Timer::Announce, at);
         }
         self.standing = Standing::Up;
         self.joining.is_joined_pending = true;
@@ -368,6 +482,7 @@ impl Local {
         effects: &mut Effects,
         gap: Duration,
     ) {
+        self.joining.search.on_pause(gap);
         let intervals = gap.div_duration_f64(env.config.interval);
         let is_long = intervals >= env.config.acceptable_pause + DOWN_AFTER_INTERVALS;
         if is_long && self.has_joined() && members.table.live_len() > 1 {

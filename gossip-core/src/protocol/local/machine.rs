@@ -8,6 +8,7 @@ use super::broadcast::Broadcasts;
 use super::departure::{Departure, LeaveStage};
 use super::readiness::Tracker;
 use super::standing::Standing;
+use super::start_rule::Search;
 use crate::api::event::JoinCause;
 use crate::base::identity::Generation;
 use crate::base::key_value::Key;
@@ -143,6 +144,11 @@ pub(super) struct Joining {
     pub(super) turn: usize,
     /// Whether the node is up but has not emitted `Joined` yet.
     pub(super) is_joined_pending: bool,
+    /// Whether the join has timed out while the node was alone and could not start a cluster.
+    pub(super) has_timed_out_alone: bool,
+    /// Whether the application has declared the node synced, so that it needs no peer.
+    pub(super) is_forced: bool,
+    pub(super) search: Search,
 }
 
 impl Default for Joining {
@@ -153,6 +159,9 @@ impl Default for Joining {
             retries_seed: false,
             turn: 0,
             is_joined_pending: false,
+            has_timed_out_alone: false,
+            is_forced: false,
+            search: Search::default(),
         }
     }
 }

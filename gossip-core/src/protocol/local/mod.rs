@@ -9,6 +9,7 @@
 //! |---|---|
 //! | [`machine`], [`standing`] | the state |
 //! | [`lifecycle`] | joins, leaves, refutes votes, raises the generation |
+//! | [`start_rule`] | decides when a joining node may start a cluster |
 //! | [`departure`] | tracks the stages of a leave, and collects the facts for [`leave_rule`] |
 //! | [`leave_rule`] | decides what the hand-over of a leave waits for |
 //! | [`arrivals`] | remembers the joining processes that the table does not show yet |
@@ -37,6 +38,7 @@ mod name_conflict;
 pub(crate) mod readiness;
 pub(crate) mod settings;
 mod standing;
+mod start_rule;
 #[cfg(test)]
 mod tests;
 

@@ -12,8 +12,8 @@ use crate::api::seed::SeedList;
 use crate::base::time::Instant;
 use crate::context::{Env, Members};
 
-/// Intervals without new information after which a joining node declares itself up anyway, since it
-/// may be the first (rule N3).
+/// Intervals without new information after which a joining node stops waiting for the member table
+/// (rule N3).
 pub(crate) const JOIN_IDLE_INTERVALS: u32 = 3;
 
 /// Whether a node has joined its cluster and has the shared map, or why not. See
@@ -35,6 +35,10 @@ pub enum Readiness {
     /// The node knows no other live member and may not start a cluster. It keeps contacting its
     /// seeds.
     NoSeedAnswered,
+    /// The node has found no member that is up. It waits for the members of a running cluster to
+    /// call it, and then starts a new cluster. That takes 6.5 s by default, unless
+    /// [`Config::bootstrap`](crate::Config::bootstrap) is set.
+    AwaitingCluster,
     /// The node has joined and is waiting for the shared map. See
     /// `Node::missing_map_holders` if that does not end.
     Syncing,
@@ -68,6 +72,7 @@ impl fmt::Display for Readiness {
             Self::AwaitingMembers => "waiting for the expected number of members",
             Self::SeedsUnresolved => "no seed name has resolved",
             Self::NoSeedAnswered => "no seed has answered",
+            Self::AwaitingCluster => "waiting for a running cluster before starting a new one",
             Self::Syncing => "syncing the shared map",
             Self::Ready => "ready",
             Self::Leaving => "leaving",
@@ -151,11 +156,33 @@ impl Local {
             _ if self.readiness.was_ready && map == MapSync::Pending => Readiness::Syncing,
             _ if self.readiness.was_ready || map == MapSync::Forced => Readiness::Ready,
             Standing::Joining if awaits_members(env, members) => Readiness::AwaitingMembers,
+            Standing::Joining => self.why_joining(env, members),
             _ if !self.has_joined() => Readiness::Joining,
             _ if is_alone && !self.readiness.knows_cluster(env) => self.readiness.why_alone(env),
             _ if map == MapSync::Pending => Readiness::Syncing,
             _ => Readiness::Ready,
         }
+    }
+
+    fn why_joining(&self, env: &Env, members: &Members) -> Readiness {
+        let has_company = self.has_company(env, members);
+        if has_company && self.joining.search.is_needed(env) {
+            Readiness::AwaitingCluster
+        } else if !has_company && self.joining.has_timed_out_alone {
+            self.readiness.why_alone(env)
+        } else {
+            Readiness::Joining
+        }
+    }
+
+    /// Whether the node may start a cluster without a peer.
+    pub(super) fn may_start_cluster(&self, env: &Env) -> bool {
+        self.readiness.may_start_cluster(env)
+    }
+
+    /// Whether a seed address leads to this node itself.
+    pub(crate) fn is_own_seed(&self, env: &Env, seed: SocketAddr) -> bool {
+        self.readiness.is_own(env, seed)
     }
 
     /// The readiness that a lone node would have if it had started with its current seeds.
@@ -211,6 +238,11 @@ impl Local {
     /// Records that this node knows all members that a peer knows.
     pub(super) const fn on_peer_table(&mut self) {
         self.readiness.has_peer_table = true;
+    }
+
+    /// Forgets that this node has learned a peer's table. Returns whether it had.
+    pub(super) fn forget_peer_table(&mut self) -> bool {
+        core::mem::take(&mut self.readiness.has_peer_table)
     }
 
     /// Records the names of a seed list. Returns whether it withdraws all names of the last one.

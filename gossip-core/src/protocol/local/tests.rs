@@ -55,7 +55,7 @@ fn drain_effects(context: &mut Context) -> (Vec<SocketAddr>, Vec<Event>) {
 
 #[test]
 fn a_nodes_join_time_follows_the_clocks_of_its_peers() {
-    let mut context = context(|_| {});
+    let mut context = context(|config| config.bootstrap = true);
     let peer = context.learn(2);
     let Context {
         env,
@@ -146,6 +146,7 @@ fn a_bootstrap_node_without_seeds_is_up_at_once_and_announces_itself_once() {
 fn a_node_with_seeds_waits_three_intervals_or_until_the_table_is_learned() {
     let seeds = [address(2), address(3)];
     let mut context = context(|config: &mut Config| config.seeds = seeds.into());
+    context.env.config.bootstrap = true;
     let mut local = Local::new();
     local.begin_joining(
         &context.env,
@@ -213,6 +214,7 @@ fn a_joining_node_asks_all_seeds_and_in_a_large_cluster_each_in_its_turn() {
 /// The join cause that a node reports after `happens`.
 fn joined_after(happens: impl FnOnce(&mut Local, &mut Context)) -> JoinCause {
     let mut context = context(|config: &mut Config| config.seeds = [address(2)].into());
+    context.env.config.bootstrap = true;
     let mut local = Local::new();
     local.begin_joining(
         &context.env,
@@ -745,6 +747,7 @@ fn no_agreement_while_joining_or_leaving() {
         (drain_effects(context).1, view.is_reached())
     };
     assert_eq!(reviewed(&mut local, &mut context), ([].into(), false));
+    local.skip_start_wait();
     local.announce(
         &context.env,
         &mut context.members,

@@ -41,7 +41,7 @@ impl Line {
                 let details = match cause {
                     JoinCause::Incomplete => format!("{others} so far; still syncing"),
                     JoinCause::NoSeeds => "no seeds; started a new cluster".to_owned(),
-                    JoinCause::NoAnswer => "no seed answers; retrying".to_owned(),
+                    JoinCause::NoAnswer => "no seed has answered; started a new cluster".to_owned(),
                     _ => others,
                 };
                 line("joined", "joined", Tone::Strong)

@@ -317,17 +317,20 @@ impl Line {
         Self::new("ready", "ready", Tone::Good).with_details("this node is ready to serve")
     }
 
-    /// Rewords a `joined` line as "not ready" if the node has not found its cluster. Such a node
-    /// emits this event too.
-    pub(crate) fn qualified_by(mut self, readiness: Readiness) -> Self {
-        use Readiness::{NoSeedAnswered, SeedsUnresolved};
-        if self.event != "joined" || !matches!(readiness, NoSeedAnswered | SeedsUnresolved) {
-            return self;
-        }
-        let details = format!("{readiness}; retrying. If this is the first node, use --bootstrap");
-        self.label = "not ready";
-        self.tone = Tone::Doubt;
-        self.at(Level::Warn).with_details(details)
+    /// The node has not found its cluster. `None` for the states that need no explanation.
+    pub(crate) fn not_ready(readiness: Readiness) -> Option<Self> {
+        let (level, advice) = match readiness {
+            Readiness::NoSeedAnswered | Readiness::SeedsUnresolved => (
+                Level::Warn,
+                "retrying. If this is the first node, use --bootstrap",
+            ),
+            Readiness::AwaitingCluster => (Level::Info, "--bootstrap skips this on a first start"),
+            _ => return None,
+        };
+        let line = Self::new("not_ready", "not ready", Tone::Doubt)
+            .with("readiness", json!(readiness))
+            .with_details(format!("{readiness}; {advice}"));
+        Some(line.at(level))
     }
 
     /// A seed's host name cannot be resolved.

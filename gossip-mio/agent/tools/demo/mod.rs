@@ -288,6 +288,7 @@ impl Demo {
         if former.is_none() {
             let seeds = self.peers.iter().take(3);
             config.node.seeds = seeds.map(|peer| peer.address).collect();
+            config.node.bootstrap = self.peers.is_empty();
         }
         let mut builder = Builder::new(config).socket(socket);
         if let Some(directory) = &self.stores {

@@ -1,0 +1,167 @@
+//! When nodes start a new cluster, and how members find a seed that has returned.
+
+use core::time::Duration;
+
+use conformance::sim::network::Delay;
+use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND};
+use gossip_core::{Event, Readiness, SeedList};
+
+/// The wait for a running cluster, with the default settings.
+const WAIT: Duration = Duration::from_millis(6500);
+
+fn are_ready(numbers: &[usize]) -> impl Fn(&Cluster) -> bool {
+    move |cluster| (numbers.iter()).all(|it| cluster.node(*it).readiness().is_ready())
+}
+
+/// Stops a whole cluster. The simulator spares only a cluster's first start the wait.
+fn stopped(nodes: usize, seeds: impl IntoIterator<Item = usize>) -> Cluster {
+    let mut cluster = Cluster::of(nodes).seeds(seeds).form();
+    (0..nodes).for_each(|number| cluster.crash(number));
+    cluster.pass(SECOND);
+    cluster.take_events();
+    cluster
+}
+
+#[test]
+fn empty_nodes_start_a_cluster_only_after_the_wait() {
+    for nodes in [1, 2, 3, 10] {
+        let mut cluster = stopped(nodes, 0..nodes.min(3));
+        let all: Vec<_> = (0..nodes).collect();
+        all.iter().for_each(|number| cluster.start(*number));
+        cluster.pass(WAIT - 10 * MILLI);
+        for number in &all {
+            let readiness = cluster.node(*number).readiness();
+            assert_eq!(readiness, Readiness::AwaitingCluster, "{nodes} nodes");
+        }
+        assert_eq!(cluster.count_events(|_| true), 0, "{nodes} nodes");
+        cluster.until(2 * SECOND, are_ready(&all));
+        let joins = cluster.count_events(|it| matches!(it, Event::Joined { .. }));
+        assert_eq!(joins, nodes);
+    }
+}
+
+#[test]
+fn nodes_that_keep_arriving_do_not_postpone_the_start() {
+    let mut cluster = stopped(9, [0]);
+    for number in 0..7 {
+        cluster.start(number);
+        cluster.pass(SECOND);
+    }
+    assert!(are_ready(&[0])(&cluster));
+}
+
+#[test]
+fn a_node_that_leaves_during_the_wait_does_not_end_it() {
+    let mut cluster = stopped(3, 0..3);
+    (0..3).for_each(|number| cluster.start(number));
+    cluster.pass(SECOND);
+    cluster.leave(2);
+    cluster.pass(5 * SECOND);
+    assert_eq!(cluster.node(0).readiness(), Readiness::AwaitingCluster);
+    cluster.until(3 * SECOND, are_ready(&[0, 1]));
+}
+
+#[test]
+fn the_wait_does_not_count_a_pause_of_the_waiting_node() {
+    let mut cluster = stopped(1, [0]);
+    cluster.start(0);
+    cluster.pause(0);
+    cluster.pass(MINUTE);
+    cluster.resume(0);
+    cluster.pass(5 * SECOND);
+    assert_eq!(cluster.node(0).readiness(), Readiness::AwaitingCluster);
+    cluster.until(2 * SECOND, are_ready(&[0]));
+}
+
+/// The newcomer has been running for long, and reaches the seed before any member does.
+#[test]
+fn a_newcomer_that_waited_for_a_seed_does_not_start_a_cluster_with_it() {
+    let mut cluster = Cluster::of(3).spare(1).seeds([0]).form();
+    cluster.put(1, "limit", "500");
+    cluster.pass(SECOND);
+    cluster.crash(0);
+    cluster.start(3);
+    cluster.pass(MINUTE);
+    assert_eq!(cluster.node(3).readiness(), Readiness::NoSeedAnswered);
+
+    (1..3).for_each(|number| cluster.pause(number));
+    cluster.start(0);
+    cluster.pass(4 * SECOND);
+    for number in [0, 3] {
+        assert_eq!(cluster.node(number).readiness(), Readiness::AwaitingCluster);
+    }
+    (1..3).for_each(|number| cluster.resume(number));
+    cluster.until(5 * SECOND, are_ready(&[0, 3]));
+    cluster.assert_all_read("limit", &["500"]);
+}
+
+#[test]
+fn a_restart_beside_a_running_member_does_not_wait() {
+    let mut cluster = Cluster::of(3).seeds(0..3).form();
+    for number in 0..3 {
+        cluster.restart(number);
+        cluster.until(2 * SECOND, are_ready(&[number]));
+    }
+}
+
+#[test]
+fn a_call_that_arrives_just_in_time_over_a_long_link_ends_the_wait() {
+    let delay = Delay::constant(350 * MILLI);
+    let mut cluster = Cluster::of(2).seeds([0]).delay(delay).form();
+    cluster.put(1, "limit", "500");
+    cluster.pass(5 * SECOND);
+    cluster.crash(0);
+    cluster.pass(MINUTE);
+    cluster.pause(1);
+    cluster.pass(SECOND);
+    cluster.start(0);
+    cluster.pass(WAIT - 400 * MILLI);
+    cluster.resume(1);
+    cluster.until(20 * SECOND, are_ready(&[0]));
+    assert_eq!(cluster.read(0, "limit"), ["500"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_seed_that_is_gone_costs_a_few_calls_and_lookups_per_interval() {
+    for nodes in [10, 200] {
+        let mut cluster = Cluster::of(nodes).seeds(0..3).form();
+        let names = ["live:1".to_owned(), "gone:1".to_owned(), "no:1".to_owned()];
+        let mut list = SeedList::parse(&[], &names).unwrap();
+        for (name, number) in names.iter().zip([0, 2]) {
+            let address = cluster.node(5).seeds()[number];
+            list.found(name, [address], address);
+        }
+        list.missed("no:1", "no such host");
+        let exchanges = |cluster: &Cluster| -> u64 {
+            (3..nodes)
+                .map(|it| cluster.node(it).metrics().exchanges)
+                .sum()
+        };
+        let measure = |cluster: &mut Cluster| {
+            let (before, mut wanted) = (exchanges(cluster), Vec::new());
+            for _ in 0..200 {
+                cluster.pass(SECOND);
+                for number in 3..nodes {
+                    let names = cluster.node(number).names_to_resolve(&list);
+                    wanted.extend(names.map(str::to_owned));
+                }
+            }
+            let lookups = names
+                .each_ref()
+                .map(|name| wanted.iter().filter(|it| *it == name).count() / 200);
+            ((exchanges(cluster) - before) / 200, lookups)
+        };
+        cluster.pass(MINUTE);
+        let (idle, _) = measure(&mut cluster);
+        cluster.leave(2);
+        cluster.pass(MINUTE);
+        let (busy, [live, gone, failed]) = measure(&mut cluster);
+        assert!((1..=5).contains(&(busy - idle)), "{idle} -> {busy}");
+        assert_eq!(live, 0);
+        assert!(
+            (2..=3).contains(&gone) && (2..=3).contains(&failed),
+            "{gone}, {failed}"
+        );
+    }
+}

@@ -1,0 +1,66 @@
+//! Calls to the seeds that are not live members (rule E18c).
+//!
+//! Such a seed may have restarted without its data, and then starts a new cluster unless a member
+//! calls it in time (rule N3c). The members take turns, so that a seed which is gone for good costs
+//! a few calls per interval in a cluster of any size.
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use crate::base::time::nanos;
+use crate::context::{Env, Members};
+
+/// How many members of a datacenter look for the absent seeds in each round, on average.
+const CALLERS: u64 = 3;
+
+/// The seeds that this node looks for in the current round.
+#[derive(Debug, Default)]
+pub(crate) struct AbsentSeeds {
+    is_own_turn: bool,
+    addresses: Vec<SocketAddr>,
+}
+
+impl AbsentSeeds {
+    /// Selects the seeds of a new round. O(seeds × members) if it is this node's turn, and otherwise
+    /// O(1).
+    pub(crate) fn on_round(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        is_own: impl Fn(SocketAddr) -> bool,
+    ) {
+        self.is_own_turn = has_turn(env, members);
+        self.addresses.clear();
+        if !self.is_own_turn {
+            return;
+        }
+        for seed in &env.config.seeds {
+            if !is_own(*seed) && !members.table.has_live_member_at(*seed) {
+                self.addresses.push(*seed);
+            }
+        }
+    }
+
+    pub(crate) const fn is_own_turn(&self) -> bool {
+        self.is_own_turn
+    }
+
+    /// The absent seeds, or none if it is not this node's turn.
+    pub(crate) fn addresses(&self) -> &[SocketAddr] {
+        &self.addresses
+    }
+}
+
+fn has_turn(env: &Env, members: &Members) -> bool {
+    // No other member of its datacenter may have a route to a remote seed.
+    if env.config.bridge && members.table.is_bridge(env.own_id) {
+        return true;
+    }
+    let round = env.now.as_nanos().checked_div(nanos(env.config.interval));
+    let offset = round.unwrap_or(0).wrapping_mul(CALLERS);
+    // Datacenters usually have seeds of their own, which the others do not list.
+    let live = members.table.live_in_datacenter(env.own_id);
+    let live = u64::try_from(live).unwrap_or(u64::MAX);
+    let turn = env.own_id.as_u64().wrapping_add(offset).checked_rem(live);
+    turn.is_some_and(|it| it < CALLERS)
+}
