@@ -2,15 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use clap::parser::ValueSource;
-use clap::{ArgMatches, Args, Command, FromArgMatches};
+use clap::Args;
 use serde::de::DeserializeOwned;
 
 use super::link::{Link, Received, Stream, encoded, next_as};
 use crate::api::cluster::Event;
 use crate::base::failure::Failure;
 use crate::base::{gaps, parse};
-use crate::client::options::ClientOptions;
+use crate::client::options::{ClientOptions, ExplicitTimeout};
 use crate::http::message;
 use crate::output::printable::{padded, plain};
 use crate::output::report::Tone;
@@ -50,33 +49,6 @@ pub(super) struct Limit {
 
     #[command(flatten)]
     timeout: ExplicitTimeout,
-}
-
-/// The client's `--timeout`, unless that is only the default.
-#[derive(Debug)]
-struct ExplicitTimeout(Option<Duration>);
-
-impl FromArgMatches for ExplicitTimeout {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let is_given = matches.value_source("timeout") == Some(ValueSource::CommandLine);
-        Ok(Self(
-            matches.get_one("timeout").copied().filter(|_| is_given),
-        ))
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        Self::from_arg_matches(matches).map(|new| *self = new)
-    }
-}
-
-impl Args for ExplicitTimeout {
-    fn augment_args(command: Command) -> Command {
-        command
-    }
-
-    fn augment_args_for_update(command: Command) -> Command {
-        command
-    }
 }
 
 impl Events {

@@ -67,6 +67,7 @@ pub(crate) struct Wait {
 /// section of the config file, so that an agent stays in service when a peer is down. /livez and
 /// /readyz serve the same checks over HTTP.
 #[derive(Args, Debug)]
+#[command(mut_arg("timeout", |timeout| timeout.default_value("5s")))]
 pub(crate) struct Check {
     /// Check readiness (the default)
     #[arg(long, conflicts_with = "live")]

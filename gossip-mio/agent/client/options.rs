@@ -4,7 +4,8 @@ use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, FromArgMatches};
 use gossip_mio::gossip_core::Command;
 
 use crate::base::failure::Failure;
@@ -26,13 +27,41 @@ pub(crate) struct AgentSelector {
     pub(super) socket: Option<PathBuf>,
 
     /// The maximum time to wait for a response or a condition. It ends a stream only with --count
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse::duration, help_heading = CONNECTION_HEADING)]
+    // The default outlasts the wait before a new cluster starts, with every preset.
+    #[arg(long, value_name = "TIME", default_value = "15s", value_parser = parse::duration, help_heading = CONNECTION_HEADING)]
     pub(super) timeout: Duration,
 }
 
 impl AgentSelector {
     pub(super) fn link(&self) -> Result<Link, Failure> {
         Link::find(self.agent.as_deref(), self.socket.as_deref(), self.timeout)
+    }
+}
+
+/// The client's `--timeout`, unless that is only the default.
+#[derive(Debug)]
+pub(super) struct ExplicitTimeout(pub(super) Option<Duration>);
+
+impl FromArgMatches for ExplicitTimeout {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let is_given = matches.value_source("timeout") == Some(ValueSource::CommandLine);
+        Ok(Self(
+            matches.get_one("timeout").copied().filter(|_| is_given),
+        ))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|new| *self = new)
+    }
+}
+
+impl Args for ExplicitTimeout {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        command
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        command
     }
 }
 

@@ -14,7 +14,7 @@ use super::print::print;
 use crate::api::cluster::{self, Member, QueryAnswer, QueryDone, QueryEvent};
 use crate::base::failure::Failure;
 use crate::base::{parse, query_timeout};
-use crate::client::options::{ClientOptions, SyncOptions};
+use crate::client::options::{ClientOptions, ExplicitTimeout, SyncOptions};
 use crate::control::filter::matches_glob;
 use crate::http::message::HTTP_TIMEOUT;
 use crate::output::printable::{plain, plain_bytes};
@@ -27,11 +27,14 @@ type Bytes = gossip_core::Value;
 /// The number of member ids that fit in a request body beside the largest payload.
 const MAX_LISTED_TARGETS: usize = 3000;
 
+/// How long a query waits for answers without `--timeout`.
+const DEFAULT_ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Send a query to other members and print their answers
 ///
 /// An agent answers with the output of its handler for that query. Without one, it answers with its
 /// attribute of that name, or with an empty answer. The query ends when every member that is up has
-/// answered, or after --timeout, which is limited to 60 s. A failed handler does not count as an
+/// answered, or after 5 s. --timeout changes that, up to 60 s. A failed handler does not count as an
 /// answer.
 #[derive(Args, Debug)]
 pub(crate) struct Query {
@@ -65,6 +68,9 @@ pub(crate) struct Query {
 
     #[command(flatten)]
     sync: SyncOptions,
+
+    #[command(flatten)]
+    timeout: ExplicitTimeout,
 
     #[command(flatten)]
     client: ClientOptions,
@@ -135,7 +141,7 @@ impl Query {
         let targets = self.targets()?;
         let is_filtered = self.role.is_some() || !self.showing.is_empty();
         let payload = Bytes::new(self.text).map_err(|e| Failure::Usage(e.to_string()))?;
-        let timeout = self.client.selector.timeout;
+        let timeout = self.timeout.0.unwrap_or(DEFAULT_ANSWER_TIMEOUT);
         if let Some(warning) = query_timeout::warning(timeout) {
             print_diagnostic("warning", warning);
         }

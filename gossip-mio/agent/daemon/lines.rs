@@ -133,7 +133,7 @@ fn named(text: &str, usage: &str) -> Result<Key, LineError> {
 }
 
 /// How long a line that needs the map waits for it, like a command with the default `--timeout`.
-const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The maximum line length in bytes. Larger values need `gossip put --file`.
 const MAX_LINE_BYTES: usize = 128 * 1024;
