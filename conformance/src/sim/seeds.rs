@@ -102,6 +102,7 @@ pub(crate) enum TrialStream {
     Topologies,
     Outages,
     Counters,
+    SeedRestart,
 }
 
 /// The seed of a whole run.
@@ -171,6 +172,7 @@ impl Seeds {
             TrialStream::Topologies => 133,
             TrialStream::Outages => 134,
             TrialStream::Counters => 135,
+            TrialStream::SeedRestart => 136,
         };
         self.keyed(purpose, 0, 0)
     }

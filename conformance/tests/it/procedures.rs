@@ -42,9 +42,17 @@ fn sweep(seeds: impl Iterator<Item = u64>) -> Vec<ProcedureOutcome> {
 #[test]
 #[ignore = "long"]
 fn restarts_replacements_and_leaves_lose_no_write_and_finish() {
-    let outcomes = sweep(1..=150);
+    let outcomes = sweep(1..=200);
     assert!(outcomes.iter().any(|it| it.successful_leaves > 0));
     assert!(outcomes.iter().any(|it| it.incomplete_leaves > 0));
+}
+
+#[test]
+#[ignore = "long"]
+fn restarted_seeds_are_never_ready_without_the_keys_of_their_cluster() {
+    for seed in 1..=150 {
+        run(&Procedure::draw_seed_restart(seed));
+    }
 }
 
 /// Replay one with `simulate swarm --procedures --replay FILE`.

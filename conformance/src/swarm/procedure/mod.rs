@@ -6,8 +6,10 @@
 mod draw;
 mod fleet;
 mod links;
+mod lookups;
 mod operator;
 mod outcome;
+mod seed_restart;
 mod steady;
 mod workload;
 
@@ -19,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::outcome::Recording;
 use super::trace_text;
-use crate::sim::HostId;
+use crate::sim::{HostId, Seeds, TrialStream};
 use fleet::Fleet;
 use links::Links;
 pub use outcome::{ProcedureFailure, ProcedureFinding, ProcedureOutcome};
@@ -74,6 +76,8 @@ pub enum ProcedureKind {
     ScaleDown,
     /// The only holder of the map is paused or cut off while newcomers sync, and later leaves.
     HolderOutage,
+    /// Seeds without stores restart together, at old or new addresses, while other members pause.
+    SeedRestart,
     /// An orchestrator kills, replaces and scales pods that write shared keys and member state.
     Fleet,
     /// The same for pods that write only member state.
@@ -88,6 +92,12 @@ pub enum ProcedureKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Step {
     Start(HostId),
+    Crash(HostId),
+    /// Gives a stopped host a new address, to which its name resolves from then on.
+    Move(HostId),
+    /// Pauses a node until `Resume`.
+    Suspend(HostId),
+    Resume(HostId),
     /// Writes about this many bytes at once.
     Burst(HostId, u64),
     /// Leaves, and stops the process when the leave has ended.
@@ -104,10 +114,24 @@ enum Step {
 }
 
 impl Procedure {
-    /// Draws a procedure, its cluster, its links and its writes.
+    /// Draws a procedure, its cluster, its links and its writes. Every fourth seed gives a
+    /// [restart of seeds](Self::draw_seed_restart).
     #[must_use]
     pub fn draw(seed: u64) -> Self {
+        if seed.is_multiple_of(4) {
+            return Self::draw_seed_restart(seed);
+        }
         draw::procedure(seed)
+    }
+
+    /// Draws a restart of seeds without stores.
+    ///
+    /// The check that matters is that no node is ready without a key that another member has held
+    /// throughout.
+    #[must_use]
+    pub fn draw_seed_restart(seed: u64) -> Self {
+        let rng = &mut Seeds::new(seed).trial_rng(TrialStream::SeedRestart);
+        seed_restart::draw(seed, rng)
     }
 
     /// Draws a fleet: an orchestrator kills pods for good, starts others under fresh names,
@@ -181,6 +205,7 @@ impl fmt::Display for ProcedureKind {
             Self::RollingReplacement => "rolling replacement",
             Self::ScaleDown => "scale-down",
             Self::HolderOutage => "holder outage",
+            Self::SeedRestart => "seed restart",
             Self::Fleet => "fleet",
             Self::FleetWithoutMap => "member-state fleet",
             Self::WritesOnLossyLinks => "writes on lossy links",
@@ -193,6 +218,10 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Start(host) => write!(f, "start {host}"),
+            Self::Crash(host) => write!(f, "crash {host}"),
+            Self::Move(host) => write!(f, "give {host} a new address"),
+            Self::Suspend(host) => write!(f, "pause {host}"),
+            Self::Resume(host) => write!(f, "resume {host}"),
             Self::Burst(host, bytes) => write!(f, "write {bytes} bytes at {host}"),
             Self::Leave(host) => write!(f, "make {host} leave"),
             Self::LeaveCutOff(host) => write!(f, "cut {host} off and make it leave"),

@@ -1,12 +1,13 @@
 //! Performs the steps of a procedure in the simulator, and checks its invariants.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use gossip_core::{Command, Event, Generation, Node, NodeId, Standing, Status};
 use rand_chacha::ChaCha8Rng;
 
+use super::lookups::Lookups;
 use super::outcome::{ProcedureFailure, ProcedureFinding, ProcedureOutcome};
 use super::workload::{Write, held, reads};
 use super::{AMPLE_LEAVE_INTERVALS, Procedure, ProcedureKind, Step, fleet, steady};
@@ -17,8 +18,7 @@ use crate::num::count;
 use crate::report::panic_message;
 use crate::sim::network::{Delay, Effect, Fault, FaultId, Scope};
 use crate::sim::{
-    Action, Disk, Durability, Finding, Host, HostId, HostSet, Scrutiny, Seeds, Time, TrialStream,
-    World,
+    Action, Disk, Durability, Finding, HostId, HostSet, Scrutiny, Seeds, Time, TrialStream, World,
 };
 use crate::swarm::outcome::{Line, Recording};
 use crate::swarm::random::choose;
@@ -79,6 +79,8 @@ pub(super) struct Operator<'a> {
     pub(super) next_write: Time,
     /// The nodes that reported being synced after their latest input.
     synced: BTreeSet<HostId>,
+    /// The resolver of each process, if seeds can move.
+    lookups: BTreeMap<HostId, Lookups>,
     /// Whether the current leave has reported an incomplete hand-over.
     is_hand_over_incomplete: bool,
     pub(super) successful_leaves: u32,
@@ -128,6 +130,7 @@ impl<'a> Operator<'a> {
             outage_grace_until: Time::START,
             next_write: Time::NEVER,
             synced: BTreeSet::new(),
+            lookups: BTreeMap::new(),
             is_hand_over_incomplete: false,
             successful_leaves: 0,
             incomplete_leaves: 0,
@@ -208,6 +211,13 @@ impl<'a> Operator<'a> {
         let has_members = |node: &Node| node.metrics().live >= running;
         match step {
             Step::Start(host) => self.start(host),
+            Step::Crash(host) => {
+                self.progress.on_interruption();
+                self.act(Action::Crash(host));
+            }
+            Step::Move(host) => self.act(Action::Move(host)),
+            Step::Suspend(host) => self.begin_outage(Action::Pause(host)),
+            Step::Resume(host) => self.end_outage(Action::Resume(host)),
             Step::Burst(host, bytes) => self.burst(host, bytes),
             Step::Leave(host) | Step::LeaveCutOff(host) => return self.leave(host, step, later),
             Step::AwaitSynced(host) => {
@@ -236,6 +246,12 @@ impl<'a> Operator<'a> {
     fn start(&mut self, host: HostId) {
         self.ledger.on_start(host.node_id(), &self.all_reads());
         self.synced.remove(&host);
+        if self.procedure.kind == ProcedureKind::SeedRestart
+            && let Some(seeds) = self.procedure.seeds.get(host.position())
+        {
+            let lookups = Lookups::begin(&mut self.world, host, seeds);
+            self.lookups.insert(host, lookups);
+        }
         self.act(Action::Start(host));
     }
 
@@ -443,13 +459,19 @@ impl Operator<'_> {
     /// Inspects a node after an input.
     fn observe(&mut self, host: HostId) {
         self.observe_events(host);
-        if !claims_cluster_map(self.world.host(host)) {
+        let node = self.world.host(host).node();
+        if !node.is_some_and(|it| it.readiness().is_ready() || it.is_map_synced()) {
             self.synced.remove(&host);
         } else if self.synced.insert(host) {
             self.note(|| format!("  {host} is synced"));
             let reads = self.world.host(host).node().map(reads).unwrap_or_default();
             let missing = (self.ledger).check_synced(self.elapsed(), host.node_id(), &reads);
             self.report_missing(host, missing);
+        }
+        let lookups = self.lookups.get_mut(&host);
+        if let Some(command) = lookups.and_then(|it| it.poll(&self.world, host)) {
+            self.note(|| format!("  {host} finds a seed at a new address"));
+            self.act(Action::Command(host, command));
         }
     }
 
@@ -533,20 +555,6 @@ impl Operator<'_> {
 
 fn is_staying(node: &Node) -> bool {
     matches!(node.standing(), Standing::Joining | Standing::Up)
-}
-
-/// Whether a node claims to have the cluster's map. One that may start a cluster is synced while it
-/// knows no other member, which says nothing about a cluster that has yet to contact it.
-fn claims_cluster_map(host: &Host) -> bool {
-    let seeds = &host.config().seeds;
-    let may_start_cluster = seeds.first().is_none_or(|seed| *seed == host.address());
-    host.node().is_some_and(|node| {
-        let is_ready = node.readiness().is_ready();
-        match node.members().nth(1) {
-            Some(_) => is_ready || node.is_map_synced(),
-            None => is_ready && !may_start_cluster,
-        }
-    })
 }
 
 #[cfg(test)]
