@@ -1,16 +1,24 @@
 //! A handle does not answer for a cluster that its node has not found.
 
 use std::cell::RefCell;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::rc::Rc;
 use std::time::Duration;
 
 use conformance::service::Simulation;
 use conformance::testkit::{MILLI, SECOND};
 use futures_lite::{StreamExt, future};
-use gossip_net::{CommandError, Handle, Key, MemberFilter, Placement, Readiness, Targets};
+use gossip_net::{CommandError, Handle, Key, MemberFilter, NodeId, Placement, Readiness, Targets};
 
 const SERVERS: usize = 6;
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Bytes that do not compress.
+fn noise(id: NodeId, index: u64) -> [u8; 8] {
+    let mut hasher = DefaultHasher::new();
+    (id, index).hash(&mut hasher);
+    hasher.finish().to_le_bytes()
+}
 
 /// Servers that answer with their id, have the schema `v1` and hold three sessions.
 fn servers() -> Simulation {
@@ -18,6 +26,9 @@ fn servers() -> Simulation {
     for number in 0..SERVERS {
         let node = cluster.handle(number);
         node.set("schema", "v1").unwrap();
+        // A newcomer then needs several datagrams for the member table.
+        let padding: Vec<u8> = (0..100_u64).flat_map(|it| noise(node.id(), it)).collect();
+        node.set("padding", padding).unwrap();
         let (server, id) = (node.serve("owner").unwrap(), node.id());
         cluster.spawn(number, server.for_each(move |it| it.reply(id.to_string())));
     }
@@ -33,6 +44,7 @@ fn servers() -> Simulation {
 fn add_cut_off(cluster: &mut Simulation) -> Handle {
     cluster.cut_off(0..SERVERS);
     let number = cluster.add_node(|_| {});
+    cluster.pass(10 * SECOND);
     cluster.handle(number)
 }
 
@@ -74,10 +86,20 @@ fn the_first_calls_of_a_node_reach_their_owners() {
 }
 
 #[test]
+fn calls_reach_their_owners_if_the_seeds_answer_late() {
+    let mut cluster = servers();
+    for _ in 0..5 {
+        cluster.cut_off(0..cluster.handles().len());
+        let client = cluster.add_node(|_| {});
+        cluster.pass(10 * SECOND);
+        assert_owners_answer(&mut cluster, client);
+    }
+}
+
+#[test]
 fn a_node_without_its_cluster_names_its_readiness_at_the_timeout() {
     let mut cluster = servers();
     let node = add_cut_off(&mut cluster);
-    cluster.pass(10 * SECOND);
     let (other, start) = (cluster.handle(0).id(), cluster.now());
     let _server = node.serve("owner").unwrap();
     node.map().put("local", "value").unwrap();
@@ -103,7 +125,6 @@ fn a_node_without_its_cluster_confirms_no_rollout() {
     let mut cluster = servers();
     let (node, schema) = (add_cut_off(&mut cluster), Key::new("schema").unwrap());
     node.set("schema", "v2").unwrap();
-    cluster.pass(10 * SECOND);
     let agreed = cluster.block_on(TIMEOUT, node.wait_agreement(&schema, SECOND));
     assert_names_readiness(&node, agreed.unwrap_err());
 
