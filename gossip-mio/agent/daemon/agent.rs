@@ -33,7 +33,7 @@ use crate::storage::unused::UnusedStores;
 /// Run a node and log its events
 ///
 /// The node joins its cluster through the seeds; give three to five nodes that are usually up.
-/// Without seeds it starts a new cluster, unless a member calls it within three intervals.
+/// Without seeds it starts a new cluster, unless a member calls it within 6.5 intervals.
 ///
 /// It needs --state, --in-memory or --dev. Off loopback, it also needs --key-file, TLS or
 /// --allow-plaintext.
