@@ -29,7 +29,7 @@ use crate::adapter::faults::Faults;
 use crate::adapter::items::{CloseError, NameTaken};
 use crate::api::command::{Command, CommandError};
 use crate::base::time::{Instant, UnixTime};
-use crate::node::{Node, Patience, ReplicationWait};
+use crate::node::{Node, Patience, Readiness, ReplicationWait};
 
 /// A shared reference to a node. Unlike an [`Owner`](super::Owner), it does not keep it running.
 #[derive(Clone, Debug)]
@@ -342,6 +342,22 @@ impl State {
         }
     }
 
+    /// The readiness that a wait goes by. Late seeds delay only the wait: a lone node may be serving
+    /// already, and a mistyped seed must not fail its readiness probe.
+    pub(super) fn awaited_readiness(&self) -> Readiness {
+        match (self.node.readiness(), self.node.lone_readiness()) {
+            (Readiness::Ready, Some(_)) if self.network.has_pending_seeds() => {
+                Readiness::SeedsUnresolved
+            }
+            (Readiness::Ready, Some(lone)) if self.has_late_seeds => lone,
+            // The first answer of a late seed may hold only a part of the member table.
+            (Readiness::Syncing, _) if self.has_late_seeds && !self.node.has_peer_table() => {
+                Readiness::Joining
+            }
+            (readiness, _) => readiness,
+        }
+    }
+
     pub(super) fn stop(&mut self) {
         if self.is_running() {
             self.phase = Phase::Stopping;
@@ -414,9 +430,8 @@ impl Drop for Guard<'_> {
                 state.request_turn();
             }
             state.route_request_results();
-            state
-                .gate
-                .update(state.node.readiness(), &mut state.waiters);
+            let readiness = state.awaited_readiness();
+            state.gate.update(readiness, &mut state.waiters);
         }
         self.released = state.waiters.take_released();
     }

@@ -150,18 +150,6 @@ impl Drop for EventStream {
     }
 }
 
-/// The readiness that a wait goes by. Late seeds delay only the wait: a lone node may be serving
-/// already, and a mistyped seed must not fail its readiness probe.
-fn awaited_readiness(state: &State) -> Readiness {
-    match (state.node.readiness(), state.node.lone_readiness()) {
-        (Readiness::Ready, Some(_)) if state.network.has_pending_seeds() => {
-            Readiness::SeedsUnresolved
-        }
-        (Readiness::Ready, Some(lone)) if state.has_late_seeds => lone,
-        (readiness, _) => readiness,
-    }
-}
-
 fn check_ready(state: &State) -> Result<(), NotReady> {
     if let Some(error) = state.name_taken() {
         return Err(NotReady::NameTaken(error));
@@ -169,7 +157,7 @@ fn check_ready(state: &State) -> Result<(), NotReady> {
     if let Some(error) = state.node.outdated_cluster() {
         return Err(NotReady::OutdatedCluster(error));
     }
-    match awaited_readiness(state) {
+    match state.awaited_readiness() {
         _ if !state.is_running() => Err(NotReady::Stopped),
         Readiness::Leaving | Readiness::Left => Err(NotReady::Stopped),
         Readiness::Ready => Ok(()),

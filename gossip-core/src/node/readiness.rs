@@ -72,6 +72,12 @@ impl Node {
         is_lone.then(|| self.local.lone_readiness(&self.env))
     }
 
+    /// Whether an exchange has shown that this node knows all members that a peer knows.
+    #[cfg(feature = "std")]
+    pub(crate) const fn has_peer_table(&self) -> bool {
+        self.local.has_peer_table()
+    }
+
     /// Starts a cluster at once, if this new node has neither seeds nor stored members.
     ///
     /// Such a node otherwise [waits](Readiness::AwaitingCluster), because it may have restarted

@@ -97,3 +97,12 @@ async fn the_wait_covers_the_lookup_of_a_name() {
     b.wait_ready(60 * SECOND).await.unwrap();
     assert!(b.map().get("limit").is_some());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_prefix_delete_waits_for_the_cluster_of_a_late_seed() {
+    let [a, b] = lone_nodes().await;
+    a.map().put("session/1", "open").unwrap();
+    b.wait_ready(10 * SECOND).await.unwrap();
+    set_seeds(&b, &[0]);
+    assert_eq!(b.delete_prefix("session/").await, Ok(1));
+}

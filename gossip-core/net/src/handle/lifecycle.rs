@@ -46,7 +46,8 @@ impl Handle {
     /// Replaces all seeds. Each is the text form of a [`Seed`](gossip_core::Seed). A node that
     /// is alone joins the cluster of its new seeds.
     ///
-    /// Call [`Handle::wait_ready`] next to wait for that cluster's map. [`Handle::readiness`]
+    /// Call [`Handle::wait_ready`] next to wait for that cluster's map. Calls, queries and the other
+    /// methods that answer for the cluster wait for the new seeds too. [`Handle::readiness`]
     /// stays ready until a seed answers, because the node may be serving already. For a node
     /// that must not be ready before it has seeds, set
     /// [`seeds_to_come`](gossip_core::Config::seeds_to_come).
