@@ -5,19 +5,125 @@
 //! cannot vote against all dead members, the remaining ones stand out because they cast no such
 //! votes. A node without a route has no other evidence, because a firewall silences survivors too.
 
+use alloc::vec::Vec;
+
 use super::verdict::Evidence;
 use super::votes::has_votes;
+use crate::base::compact;
 use crate::base::identity::NodeId;
-use crate::base::time::UnixTime;
+use crate::base::time::{Instant, UnixTime};
 use crate::model::member_log::attribute::{VOTES, decode_votes};
 use crate::model::membership::Record;
+use crate::model::membership::ring::MAX_NEARBY_DOWN;
 
 /// The number of votes from which a live member may be too busy to observe a further down one. It
 /// observes at most 32 members, of which up to 16 are neighbours, and sets aside a slot for each
 /// nearby down member, even one that it observes already.
 const BUSY_VOTES: usize = 8;
 
+/// The number of omitted votes from which a member counts as dead without a probe. With one, a
+/// single mistake would spread around the ring, since no member votes against a live neighbour.
+const MIN_OMITTED_VOTES: usize = 4;
+
 impl Evidence<'_> {
+    /// Returns the live members that this node cannot probe, and whose silence it infers from a
+    /// mass failure of their datacenter (rule D1a).
+    pub(super) fn silent_after_mass_failure(&self) -> Vec<NodeId> {
+        // A degraded node may have missed the votes that would show a member to be alive.
+        if self.table.may_cross(self.own) || self.is_degraded {
+            return Vec::new();
+        }
+        // By now, the live observers of these dead have voted too.
+        let since = self.settled_before;
+        let mut dead = self.dead_of_mass_failures(since);
+        dead.retain(|id| {
+            let is_unrefuted = |record| self.is_long_unrefuted(record);
+            self.table.is_live(*id)
+                && (!self.has_saturated_voter(*id, since)
+                    || self.table.get(*id).is_some_and(is_unrefuted))
+        });
+        dead
+    }
+
+    /// Returns the members of other datacenters that a saturated member has voted against since
+    /// `time`, and those that follow them on the ring without voting against them. Sorted by id.
+    ///
+    /// Like `has_unvoted_deaths`, this depends on votes alone.
+    pub(super) fn dead_of_mass_failures(&self, time: Instant) -> Vec<NodeId> {
+        let mut dead = Vec::new();
+        let local = self.table.datacenter_of(self.own);
+        for (_, ring) in self.table.datacenters().others(local, 0) {
+            let first = ring.live().first();
+            if first.is_some_and(|id| self.lacks_votes_around(*id)) {
+                let mut members = ring.live().to_vec();
+                members.extend_from_slice(ring.down());
+                compact::sort(&mut members);
+                self.find_dead_along(&members, time, &mut dead);
+                members.reverse();
+                self.find_dead_along(&members, time, &mut dead);
+            }
+        }
+        dead
+    }
+
+    /// Follows a ring in one direction, and adds its dead members to the sorted list `dead`.
+    fn find_dead_along(&self, members: &[NodeId], time: Instant, dead: &mut Vec<NodeId>) {
+        // The dead that the next member would observe, each with its number of observers so far.
+        let mut nearby: Vec<(NodeId, usize)> = Vec::new();
+        // The second lap continues a series of deaths that wraps around the ring.
+        for &id in members.iter().chain(members) {
+            if let Err(at) = dead.binary_search(&id) {
+                let omitted = nearby.iter().filter(|it| !self.votes_against(id, it.0));
+                let may_be_dead = omitted.count() >= MIN_OMITTED_VOTES
+                    && !self.votes.saturated().contains(&id)
+                    && !self.is_oversized(id);
+                let is_dead = self.has_saturated_voter(id, time)
+                    || (may_be_dead && self.has_cast_all_votes(id));
+                if !is_dead {
+                    // A survivor ends the series. A member that is only too busy to tell does not.
+                    nearby.retain_mut(|(_, observers)| {
+                        *observers = observers.saturating_add(1);
+                        may_be_dead && *observers < self.neighbours.div_euclid(2)
+                    });
+                    continue;
+                }
+                dead.insert(at, id);
+            }
+            if nearby.len() == MAX_NEARBY_DOWN {
+                nearby.remove(0);
+            }
+            nearby.push((id, 0));
+        }
+    }
+
+    /// Whether a saturated member of its datacenter has had a valid vote against a member since
+    /// `time`.
+    fn has_saturated_voter(&self, id: NodeId, time: Instant) -> bool {
+        let mut votes = self.votes.valid_against(self.table.get(id), time);
+        votes.any(|vote| {
+            self.votes.saturated().contains(&vote.observer)
+                && self.table.share_datacenter(vote.observer, id)
+        })
+    }
+
+    /// Whether saturated members of this one's datacenter have removed some of the dead, and have
+    /// yet to vote against the next (rules F41, F47).
+    pub(super) fn has_lapsing_votes_around(&self, id: NodeId) -> bool {
+        let is_saturated_there = |voter: NodeId| {
+            self.votes.saturated().contains(&voter)
+                && self.table.is_live(voter)
+                && self.table.share_datacenter(voter, id)
+        };
+        self.votes.by_subject().any(|(subject, votes)| {
+            !self.table.is_living(subject) && votes.iter().any(|it| is_saturated_there(it.observer))
+        })
+    }
+
+    /// Whether a member has few votes, and the votes in its datacenter end before the dead do.
+    pub(super) fn is_among_unvoted_deaths(&self, id: NodeId) -> bool {
+        self.has_cast_all_votes(id) && self.has_unvoted_deaths(id)
+    }
+
     /// Whether a member may be one of the dead that the survivors cannot vote against (rule D1a).
     pub(super) fn may_be_dead_without_vote(&self, id: NodeId) -> bool {
         self.lacks_votes_around(id) && self.omits_vote(id) && self.has_unvoted_deaths(id)

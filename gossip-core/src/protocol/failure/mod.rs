@@ -56,6 +56,7 @@
 //! | Sampling | Hastens | After 64 silent members, fewer pings suffice | `Probes::conclude` |
 //! | Earlier deaths | Hastens | A new node infers silence from votes | `Failure::infer_earlier_deaths` |
 //! | Remote silence | Hastens | It is inferred without a probe | `Evidence::unreachable_members` |
+//! | Omitted votes | Hastens | They replace a probe | `Evidence::silent_after_mass_failure` |
 //! | Unrefuted vote | Hastens | Vouching ends after 12 intervals | `Evidence::is_long_unrefuted` |
 //! | Observer that cannot vouch | Hastens | Fewer votes are a majority | `Evidence::tally` |
 //!

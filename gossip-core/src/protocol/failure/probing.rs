@@ -75,7 +75,8 @@ impl Failure {
         }
         let evidence = self.evidence(env, members);
         in_doubt.extend(evidence.members_to_probe_behind_silent_bridges());
-        let out_of_reach = evidence.unreachable_members();
+        let mut out_of_reach = evidence.unreachable_members();
+        out_of_reach.extend(evidence.silent_after_mass_failure());
         in_doubt.extend(evidence.unvoted_remote());
         let unobserved = evidence.members_that_lost_observers();
         // The verdict may have been a mistake, made while this node knew few members (rule F28).

@@ -187,13 +187,16 @@ impl Failure {
 }
 
 /// Whether a newly learned member may be dead without a vote against it, because more members of
-/// the local datacenter have died than a survivor can vote against. Its observers may be dead too,
-/// so the absence of their votes proves nothing.
+/// its datacenter have died than a survivor can vote against. Its observers may be dead too, so the
+/// absence of their votes proves nothing.
 fn may_lack_votes(env: &Env, members: &Members, evidence: &Evidence<'_>, record: &Record) -> bool {
+    let (table, id) = (&members.table, record.id());
+    // No probe ends the doubt about a remote survivor, so its own votes must.
+    let awaits_inference = || !table.may_cross(env.own_id) && evidence.is_among_unvoted_deaths(id);
     record.reported() == Reported::Never
-        && evidence.lacks_votes_around(env.own_id)
-        && record.datacenter_id() == members.table.datacenter_of(env.own_id)
+        && evidence.lacks_votes_around(id)
         && !is_fresh(env, record)
+        && (table.share_datacenter(env.own_id, id) || awaits_inference())
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Applies the verdicts: marks members down, and up again.
 
+use alloc::vec::Vec;
 use core::cell::OnceCell;
 use core::time::Duration;
 
@@ -288,15 +289,17 @@ impl Failure {
             let table = &members.table;
             let datacenter = table.datacenter_of(id);
             let others = table.down();
+            let mut without_route = Vec::new();
             for down in
                 others.filter(|down| was_cut_off || table.datacenter_of(*down) == datacenter)
             {
                 if members.table.reaches(env.own_id, down) {
                     self.probing.probes.start_again(down, env.now);
                 } else {
-                    self.end_silence(env, members, effects, down);
+                    without_route.push(down);
                 }
             }
+            self.end_silences(env, members, effects, &without_route);
             probe_at_once(env, effects);
         }
     }

@@ -4,7 +4,8 @@
 //!
 //! - its observers, except those that are down, those that this node finds silent, and those that
 //!   neither vote nor can vouch: their vote list is full, they keep a refuted vote published,
-//!   they are new after a mass failure, or they cannot be probed and have an unrefuted vote;
+//!   they are new after a mass failure, or they cannot be probed and are saturated or have an
+//!   unrefuted vote;
 //! - this node, if it has evidence of its own.
 //!
 //! A member with another admission list may just ignore an observer. That observer's vote counts
@@ -366,6 +367,10 @@ impl Evidence<'_> {
         let has_died_earlier = record.reported() == Reported::Never
             && silent_since.is_some()
             && self.valid_votes(subject).count() >= MIN_VOTERS;
+        // This node infers such a silence from votes, and cannot confirm it by a probe (rule D8a).
+        let is_inferred_dead = silent_since.is_some()
+            && !self.table.may_cross(self.own)
+            && !self.table.share_datacenter(self.own, subject);
         for observer in observers.iter().copied() {
             let position = contested.binary_search(&observer).ok();
             if observer == self.own || self.is_out(observer, position.is_some()) {
@@ -382,6 +387,7 @@ impl Evidence<'_> {
                     || (is_unrefuted && silent_since.is_some())
                     || (self.is_oversized(observer) && self.is_long_silent(subject))
                     || self.votes.is_full(observer)
+                    || (is_inferred_dead && self.votes.saturated().contains(&observer))
                     || self.is_new_among_dead(observer)
                     || (has_died_earlier && !self.has_settled(observer, self.settling))
                     || self.is_remote_and_unrefuted(observer)
@@ -462,7 +468,7 @@ impl Evidence<'_> {
             && votes.all(|vote| self.may_ignore(member, vote.observer))
     }
 
-    fn is_oversized(&self, id: NodeId) -> bool {
+    pub(super) fn is_oversized(&self, id: NodeId) -> bool {
         self.oversized.binary_search(&id).is_ok()
     }
 
@@ -543,7 +549,7 @@ impl Evidence<'_> {
     ///
     /// - no observer is left to vouch for it, unless it has no route and is known as a survivor; or
     /// - it is in another datacenter with a down member or a vote against a bridge, and this node
-    ///   hears no bridge there that has run for long enough to vote.
+    ///   hears no bridge there that has run for long enough to vote, or has found it unreachable.
     pub(super) fn is_unvouched(&self, member: &Record, settling: Settling) -> bool {
         if self.tally_alone(member.id()).vouching == 0 {
             // To a new node, all observers are new or have just gone down. Without a route, no probe
@@ -569,7 +575,9 @@ impl Evidence<'_> {
             self.has_settled(*id, settling)
                 && (self.hears(*id) || (has_gateway() && !self.is_voted_against(*id)))
         };
-        member.datacenter_id() != local && is_shaken() && !bridges.iter().any(is_reliable)
+        member.datacenter_id() != local
+            && is_shaken()
+            && (!bridges.iter().any(is_reliable) || self.is_new_in_lost_datacenter(member))
     }
 
     /// Whether a remote member's whole datacenter could have died without a vote. This node is a
