@@ -33,7 +33,8 @@ fn config(cluster: &str, keys: &[u8]) -> Config {
     config
 }
 
-fn node(number: usize, config: Config, now: Instant) -> Node {
+fn node(number: usize, mut config: Config, now: Instant) -> Node {
+    config.bootstrap = number == 0 && now == Instant::ORIGIN;
     let identity = Identity::new(&format!("n{number}"), address(number)).unwrap();
     let mut seed = [9; 32];
     seed[0] = u8::try_from(number).unwrap();
@@ -155,7 +156,7 @@ fn an_encrypted_cluster_forms_and_sends_no_plaintext() {
 fn a_wrong_or_missing_key_is_counted_and_reported_once_but_is_not_fatal() {
     let mut cluster = Cluster::of([config("c", &[1]), config("c", &[2]), config("c", &[])]);
     cluster.pass(Duration::from_secs(20));
-    assert_eq!(cluster.up(), [1, 1, 1], "each is alone");
+    assert_eq!(cluster.up(), [1, 0, 0], "only the seed has a cluster");
     let dropped = |cluster: &mut Cluster, n| cluster.node(n).metrics().dropped;
     let first = dropped(&mut cluster, 0);
     assert!(first.key > 5 && first.plaintext > 5, "{first:?}");
@@ -249,7 +250,7 @@ fn keys_are_rotated_without_losing_a_node() {
     let now = cluster.now;
     cluster.nodes.push(Some(node(4, late, now)));
     cluster.pass(Duration::from_secs(10));
-    assert_eq!(cluster.up(), [4, 4, 4, 4, 1]);
+    assert_eq!(cluster.up(), [4, 4, 4, 4, 0]);
     let refused = cluster
         .node(0)
         .handle_command(now, Command::RemoveKey { key: key(2) });

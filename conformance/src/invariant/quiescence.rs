@@ -26,6 +26,8 @@ pub(crate) struct Truth {
     pub nodes: BTreeMap<NodeId, Fate>,
     /// Every live node's last write to each of its attributes. `None` is a delete.
     pub writes: BTreeMap<(NodeId, Key), Option<Value>>,
+    /// The only live node, if it may not start a cluster alone. It may still be joining.
+    pub stranded: Option<NodeId>,
 }
 
 impl Truth {
@@ -40,7 +42,11 @@ impl Truth {
     pub(crate) fn check(&self, view: &View) -> Vec<Violation> {
         let mut found = Vec::new();
         for (&id, &fate) in &self.nodes {
-            found.extend(check_member(id, fate, view.member(id)));
+            let shown = view.member(id);
+            let is_joining = shown.is_some_and(|it| it.status == Status::Joining);
+            if !(is_joining && self.stranded == Some(id)) {
+                found.extend(check_member(id, fate, shown));
+            }
         }
         for ((origin, key), written) in &self.writes {
             // A missing member has been reported above.
@@ -169,6 +175,7 @@ mod tests {
         Truth {
             nodes: [A, B].map(|n| (id(n), Fate::Lives(generation(n)))).into(),
             writes: [(key("x"), Some(Value::new("1").unwrap())), (key("y"), None)].into(),
+            stranded: None,
         }
     }
 
@@ -183,6 +190,15 @@ mod tests {
     fn a_correct_view_passes() {
         assert_eq!(truth().check(&right()), []);
         assert_eq!(Truth::compare(&right(), &right()), []);
+    }
+
+    #[test]
+    fn only_a_stranded_node_may_still_be_joining() {
+        let (mut truth, mut view) = (truth(), right());
+        view.members[1].status = Status::Joining;
+        assert_eq!(truth.check(&view).len(), 1);
+        truth.stranded = Some(id(B));
+        assert_eq!(truth.check(&view), []);
     }
 
     #[test]

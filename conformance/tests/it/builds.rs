@@ -42,7 +42,10 @@ fn start(number: usize) -> Node {
     let identity = Identity::new(name, address(number)).unwrap();
     let seed = [u8::try_from(number).unwrap(); 32];
     let wall = UnixTime::from_millis(WALL + starts);
-    Node::new(config, identity, seed, at(starts), wall).unwrap()
+    let mut node = Node::new(config, identity, seed, at(starts), wall).unwrap();
+    // The recorded nodes start their cluster at once.
+    node.skip_start_wait();
+    node
 }
 
 /// The command that a node receives in this millisecond, if any.

@@ -50,8 +50,10 @@ pub use severity::Severity;
 /// # let mut node = Node::new(Config::lan(), identity, [7; 32], now, wall)?;
 /// use gossip_core::Event;
 ///
-/// // A node without seeds starts a cluster, unless a member calls it within three intervals.
-/// node.handle_timeout(now + std::time::Duration::from_secs(4));
+/// // A node without seeds starts a cluster, unless a member calls it within a few seconds.
+/// while !node.readiness().is_ready() {
+///     node.handle_timeout(node.poll_timeout().ok_or("the node has left")?);
+/// }
 /// let mut events = std::iter::from_fn(|| node.poll_event());
 /// assert!(events.any(|event| matches!(event, Event::Joined { members: 0, .. })));
 /// # Ok::<(), Box<dyn std::error::Error>>(())

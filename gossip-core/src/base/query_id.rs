@@ -45,6 +45,7 @@ impl core::fmt::Display for QueryId {
 /// # for (name, address, random) in [("a", addresses[0], 1), ("b", addresses[1], 2)] {
 /// #     let mut config = Config::lan();
 /// #     config.seeds = vec![addresses[0]];
+/// #     config.bootstrap = name == "a";
 /// #     let wall = UnixTime::from_millis(1_767_225_600_000);
 /// #     nodes.push(Node::new(config, Identity::new(name, address)?, [random; 32], Instant::ORIGIN, wall)?);
 /// # }

@@ -34,8 +34,8 @@ fn a_seed_in_another_cluster_is_reported_as_silent() {
     let first = a.wait_for("joined", |_| true);
     assert_eq!(first["cause"], "no_seeds");
     let b = Agent::start("b", &["--cluster", "two", "--seed", &a.address]);
-    let alone = b.wait_for("joined", |_| true);
-    assert_eq!(alone["cause"], "no_answer");
+    let alone = b.wait_for_event("not_ready", |_| true);
+    assert_eq!(alone["readiness"], "no_seed_answered");
     let silent = b.wait_for("seed_silent", |_| true);
     assert_eq!(silent["seed"], a.address.as_str());
     let refused = a.wait_for("datagrams_refused", |_| true);
@@ -51,8 +51,8 @@ fn an_agent_refuses_and_reports_peers_that_it_does_not_admit() {
     let refused = a.wait_for("datagrams_refused", |_| true);
     let reason = refused["reason"].as_str().unwrap();
     assert!(reason.contains("--admit"), "{reason}");
-    let alone = c.wait_for("joined", |_| true);
-    assert_eq!(alone["cause"], "no_answer");
+    let alone = c.wait_for_event("not_ready", |_| true);
+    assert_eq!(alone["readiness"], "no_seed_answered");
     let _b = Agent::start("b", &["--seed", &a.address]);
     a.wait_for("member_up", |line| line["name"] == "b");
 }

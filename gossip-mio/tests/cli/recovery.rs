@@ -263,7 +263,9 @@ fn a_renamed_agent_and_doctor_name_the_store_that_no_agent_uses() {
     let folder = tempfile::tempdir().unwrap();
     let state = folder.path().join("state");
     let _running = start("running", &state, &[]);
-    drop(start("old", &state, &[]));
+    let mut old = start("old", &state, &[]);
+    put(&old, "key", "value");
+    old.stop();
     let log = folder.path().join("log");
     let mut shell = Command::new("sh");
     shell.args(["-c", r#"exec "$@" 2>"$0""#, text(&log), GOSSIP]);

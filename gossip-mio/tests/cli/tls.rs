@@ -249,7 +249,8 @@ fn both_agents_name_a_wrong_ca() {
         }
         let status = agent.json(&["status"]);
         check("status", &status);
-        assert_eq!(status["members"]["up"], 1);
+        let members = agent.json(&["members"]);
+        assert_eq!(members.as_array().unwrap().len(), 1);
         assert!(metric(agent, "gossip_tls_failures_total") > 0.0);
     }
     assert_eq!(b.json(&["status"])["silent_seeds"][0]["cause"], "tls");
@@ -307,7 +308,7 @@ fn an_agent_with_tls_neither_sends_nor_accepts_plaintext() {
     let peers = ["udp", "tcp", "auto"]
         .map(|kind| Agent::start(kind, &["--transport", kind, "--seed", &a.address]));
     for peer in &peers {
-        assert_eq!(peer.wait_for("joined", |_| true)["cause"], "no_answer");
+        peer.wait_for("not_ready", |line| line["readiness"] == "no_seed_answered");
     }
     let started = Instant::now();
     while !printed(&peers[1], &["status"]).contains("TLS") {

@@ -34,7 +34,7 @@ fn unready(seed: &UdpSocket, more: &[&str]) -> Agent {
     let seed = seed.local_addr().unwrap().to_string();
     let flags = [&["--seed", &seed, "--set", "role=db"], more].concat();
     let agent = Agent::start("a", &flags);
-    agent.wait_for("joined", |_| true);
+    agent.wait_for("not_ready", |_| true);
     agent
 }
 

@@ -447,12 +447,26 @@ impl World {
         let mut truth = Truth {
             nodes,
             writes: self.writes.clone(),
+            stranded: self.stranded(),
         };
         let nodes = &truth.nodes;
         truth
             .writes
             .retain(|(id, _), _| matches!(nodes.get(id), Some(Fate::Lives(_))));
         truth
+    }
+
+    /// The only live node, if its settings do not let it start a cluster alone.
+    fn stranded(&self) -> Option<NodeId> {
+        let is_live = |host: &&Host| matches!(fate(host), Some(Fate::Lives(_)));
+        let mut live = self.hosts.iter().filter(is_live);
+        let (host, None) = (live.next()?, live.next()) else {
+            return None;
+        };
+        let (config, seeds) = (host.config(), host.node()?.seeds());
+        let has_other_seed = seeds.iter().any(|seed| *seed != host.address());
+        let awaits_seeds = has_other_seed || (seeds.is_empty() && config.seeds_to_come);
+        (awaits_seeds && !config.bootstrap).then(|| host.node_id())
     }
 
     /// Checks the invariants that hold once all faults have ended and updates have spread.

@@ -48,7 +48,7 @@ async fn a_second_node_with_a_name_reports_the_conflict() {
     let first = start(&network, "watcher", 0, &[]).await;
     let second = start(&network, "watcher", 1, &[0]).await;
     assert_names_the_conflict(&second, 0).await;
-    assert_eq!(first.wait_ready(SECOND).await, Ok(()));
+    assert_eq!(first.wait_ready(10 * SECOND).await, Ok(()));
     first.shutdown();
     first.join().await.unwrap();
 }

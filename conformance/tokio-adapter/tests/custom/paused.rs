@@ -31,6 +31,7 @@ pub(crate) async fn lone_nodes<const N: usize>() -> [Handle; N] {
 #[tokio::test(start_paused = true)]
 async fn expiry_failure_detection_and_leaving_follow_the_runtime() {
     let [a, b] = lone_nodes().await;
+    a.wait_ready(10 * SECOND).await.unwrap();
     b.set_seeds(&[address(0).to_string()]).unwrap();
     a.map().put_with_ttl("lease", "a", 10 * SECOND).unwrap();
     sleep(5 * SECOND).await;

@@ -43,6 +43,7 @@ impl Cluster {
         let b = node_with("b", 2, |config| {
             config.keys = [key(peer_key)].into();
             config.seeds = [settings.bind].into();
+            config.bootstrap = true;
         });
         let mut cluster = Self {
             nodes: [a.unwrap(), b],

@@ -747,7 +747,7 @@ fn no_agreement_while_joining_or_leaving() {
         (drain_effects(context).1, view.is_reached())
     };
     assert_eq!(reviewed(&mut local, &mut context), ([].into(), false));
-    local.skip_start_wait();
+    context.env.config.bootstrap = true;
     local.announce(
         &context.env,
         &mut context.members,
