@@ -164,7 +164,7 @@ impl Node {
             self.local.contact_seeds(env, members, effects);
         } else {
             let is_own = |seed| self.local.is_own_seed(env, seed);
-            self.absent_seeds.on_round(env, members, is_own);
+            self.absent_seeds.on_round(env, members, node, is_own);
             // A lone node has contacted all of its seeds already.
             if members.table.live_len() > 1 {
                 for seed in self.absent_seeds.addresses() {

@@ -7,6 +7,7 @@
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+use super::round::NodeFacts;
 use crate::base::time::nanos;
 use crate::context::{Env, Members};
 
@@ -27,6 +28,7 @@ impl AbsentSeeds {
         &mut self,
         env: &Env,
         members: &Members,
+        node: NodeFacts,
         is_own: impl Fn(SocketAddr) -> bool,
     ) {
         self.is_own_turn = has_turn(env, members);
@@ -35,7 +37,12 @@ impl AbsentSeeds {
             return;
         }
         for seed in &env.config.seeds {
-            if !is_own(*seed) && !members.table.has_live_member_at(*seed) {
+            if is_own(*seed) || members.table.has_live_member_at(*seed) {
+                continue;
+            }
+            // A newcomer may not have learned of the seed yet, and a crowd of them would load it.
+            let is_known = || members.table.iter().any(|it| it.address() == Some(*seed));
+            if !node.has_just_started() || is_known() {
                 self.addresses.push(*seed);
             }
         }

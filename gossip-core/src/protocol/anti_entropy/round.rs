@@ -43,7 +43,7 @@ impl NodeFacts {
         self.standing == Standing::Joining
     }
 
-    const fn has_just_started(self) -> bool {
+    pub(super) const fn has_just_started(self) -> bool {
         self.age_intervals < STARTUP_INTERVALS
     }
 }
