@@ -157,7 +157,8 @@ impl Keys {
 
 impl List {
     fn run(&self) -> Result<(), Failure> {
-        let link = self.client.link()?;
+        // An operator compares these lists to find out why an agent cannot join.
+        let link = self.client.link()?.allowing_unsynced();
         let found = all(&link)?;
         let mut report = self.client.report();
         if self.client.is_json() {
@@ -193,7 +194,7 @@ impl Use {
                 .change(&self.client, KeyOperation::Use, &self.fingerprint);
         }
         let link = self.client.link()?;
-        let found = checked(&link, self.force || self.skip_unverifiable)?;
+        let found = checked(&self.client, self.force, self.skip_unverifiable)?;
         let lacking = lacking(&found, &self.fingerprint);
         if !self.force && !lacking.is_empty() {
             return Err(Failure::Unmet(format!(
@@ -215,7 +216,7 @@ impl Remove {
                 .change(&self.client, KeyOperation::Remove, &self.fingerprint);
         }
         let link = self.client.link()?;
-        let found = checked(&link, self.force || self.skip_unverifiable)?;
+        let found = checked(&self.client, self.force, self.skip_unverifiable)?;
         let users = found.key(&self.fingerprint).map(|key| &key.used_by);
         let using = with_unknown(&found, users.into_iter().flatten());
         if !self.force && !using.is_empty() {
@@ -369,10 +370,15 @@ fn verifiable(found: KeyListing) -> KeyListing {
 }
 
 /// The listing against which a step is checked.
-fn checked(link: &Link, may_skip: bool) -> Result<KeyListing, Failure> {
-    let found = all(link)?.value;
+fn checked(client: &ClientOptions, force: bool, skip: bool) -> Result<KeyListing, Failure> {
+    let mut link = client.link()?;
+    if force {
+        // An agent with the wrong key cannot join until its key has been changed.
+        link = link.allowing_unsynced();
+    }
+    let found = all(&link)?.value;
     let causes = unverifiable(&found).join("; ");
-    if !may_skip && !causes.is_empty() {
+    if !force && !skip && !causes.is_empty() {
         return Err(Failure::Unmet(format!(
             "some members cannot report their keys: finish the previous step there, then pass --skip-unverifiable; {causes}"
         )));

@@ -297,7 +297,7 @@ fn measure_rtts(link: &Link, members: &mut [Listed]) {
         count: Some(1),
         members: Some(members.iter().map(id).collect()),
     };
-    let Ok(found) = link.post_as::<Reach>("/v1/reach", &request) else {
+    let Ok(found) = link.post_as::<Reach>("/v1/reach?allow_unsynced=true", &request) else {
         return;
     };
     for pinged in &found.members {

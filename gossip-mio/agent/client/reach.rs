@@ -10,7 +10,7 @@ use crate::api::admin::{BrokenPath, PingedMember, Reach, ReachRequest, RttStats}
 use crate::api::cluster::{SeedProblem, Status};
 use crate::base::failure::Failure;
 use crate::base::protocol;
-use crate::client::options::ClientOptions;
+use crate::client::options::{ClientOptions, SyncOptions};
 use crate::output::printable::plain;
 use crate::output::report::Tone;
 use crate::output::table::Cell;
@@ -31,6 +31,9 @@ pub(crate) struct Connections {
     count: u8,
 
     #[command(flatten)]
+    sync: SyncOptions,
+
+    #[command(flatten)]
     client: ClientOptions,
 }
 
@@ -44,6 +47,7 @@ impl Connections {
             count: Some(self.count.into()),
             members: None,
         };
+        let link = self.sync.apply(link);
         let found = link.post_as::<Reach>("/v1/reach", &request)?;
         // An agent that does not report its transport uses UDP.
         let transport = status.transport.as_str();

@@ -51,9 +51,9 @@ impl Control {
                     None => {}
                 }
                 match member.status {
-                    Status::Up | Status::Suspect => listing.unknown.push(name),
+                    Status::Joining | Status::Up | Status::Suspect => listing.unknown.push(name),
                     Status::Down => listing.down.push(name),
-                    Status::Joining | Status::Leaving | Status::Left => {}
+                    Status::Leaving | Status::Left => {}
                 }
                 continue;
             };

@@ -31,6 +31,10 @@ impl Control {
         if route.needs == Needs::MapForDeletes && !has_deletes(request)? {
             return Ok(());
         }
+        // A key change that overlooks a member cuts that member off.
+        if matches!(route.response, Some("keys" | "key_change")) {
+            return Err(Refusal::unsynced(error, remedy));
+        }
         let remedy = format!("{remedy}; --allow-unsynced accepts an incomplete result");
         Err(Refusal::unsynced(error, remedy))
     }

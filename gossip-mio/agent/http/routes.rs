@@ -11,7 +11,6 @@ pub(crate) struct Route {
     /// brackets.
     pub(crate) input: &'static [&'static str],
     /// The name of the response's definition in `ops/schema.json`, if it has one.
-    #[cfg_attr(not(test), expect(dead_code, reason = "only the reference shows it"))]
     pub(crate) response: Option<&'static str>,
     pub(crate) summary: &'static str,
     pub(crate) body: Body,
@@ -226,12 +225,12 @@ pub(crate) const ROUTES: &[Route] = &[
     post("/v1/expel", &["name"], "Make a member leave, then remove it"),
     post("/v1/mark_synced", &[], "Become ready without the map data that the agent waits for"),
     post("/v1/reload", &[], "Reload the config file").waiting_for_disk(),
-    post("/v1/keys", &[], "List the encryption keys of all members").returning("keys"),
+    post("/v1/keys", &[], "List the encryption keys of all members").returning("keys").needing(Needs::Members),
     post("/v1/keys/add", &["key"], "Install a key, in hexadecimal or base64").waiting_for_disk(),
     post("/v1/keys/use", &["fingerprint"], "Encrypt with an installed key").waiting_for_disk(),
     post("/v1/keys/remove", &["fingerprint"], "Remove a key").waiting_for_disk(),
-    post("/v1/cluster_keys", &["change", "[key]", "[fingerprint]", "[ignore_down]"], "Add, use, remove or retain a key on all members").returning("key_change").waiting_for_disk(),
-    post("/v1/reach", &["[count]", "[members]"], "Test connectivity between members").returning("reach"),
+    post("/v1/cluster_keys", &["change", "[key]", "[fingerprint]", "[ignore_down]"], "Add, use, remove or retain a key on all members").returning("key_change").waiting_for_disk().needing(Needs::Members),
+    post("/v1/reach", &["[count]", "[members]"], "Test connectivity between members").returning("reach").needing(Needs::Members),
     post("/v1/doctor", &[], "Check the cluster against recommendations").returning("doctor"),
 ];
 

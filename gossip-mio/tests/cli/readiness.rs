@@ -82,6 +82,28 @@ fn an_agent_says_why_it_waits_before_it_starts_a_cluster() {
 }
 
 #[test]
+fn keys_do_not_change_before_the_agent_knows_its_members() {
+    let old = File::new("readiness-old-key", &"ab".repeat(32));
+    let new = File::new("readiness-new-key", &"cd".repeat(32));
+    let a = restarted("30s", &["--key-file", old.path()]);
+    let own = a.json(&["keys", "list"]);
+    let fingerprint = own["keys"][0]["fingerprint"].as_str().unwrap();
+    for command in [
+        &["keys", "rotate", "--key-file", new.path(), "--wait", "1ms"][..],
+        &["keys", "rotate", "--key-file", new.path(), "--cluster"],
+        &["keys", "use", fingerprint],
+        &["reach"],
+    ] {
+        let output = a.cli(&[command, &["--timeout", "1s"]].concat());
+        assert_eq!(output.status.code(), Some(4), "{output:?}");
+        assert!(stderr(&output).contains("a running cluster"), "{output:?}");
+    }
+    let held = std::fs::read_to_string(old.path()).unwrap();
+    assert!(held.contains(&"ab".repeat(32)));
+    done(&a, &["keys", "use", fingerprint, "--force"]);
+}
+
+#[test]
 fn a_trial_without_seeds_starts_a_cluster_at_once() {
     done(&restarted("30s", &["--dev"]), &["wait", "--ready"]);
 }

@@ -314,7 +314,7 @@ fn an_agent_with_tls_neither_sends_nor_accepts_plaintext() {
     while !printed(&peers[1], &["status"]).contains("TLS") {
         assert!(started.elapsed() < LIMIT, "the peer does not name TLS");
     }
-    assert_eq!(a.json(&["status"])["members"]["up"], 1);
+    assert_eq!(a.json(&["members"]).as_array().unwrap().len(), 1);
     udp.set_nonblocking(true).unwrap();
     assert_eq!(
         udp.recv(&mut [0]).unwrap_err().kind(),
