@@ -270,7 +270,7 @@ pub enum RestoreError {
     ///
     /// The store is unchanged. To keep it, set [`Config::former_key`](crate::Config::former_key).
     #[error(
-        "the store last ran with other keys and other seeds: if this is still the same cluster, keep it by setting `former_key` to `Some({key:#010x})` in the node's config\nif the node has moved to another cluster, discard the store by deleting its file"
+        "the store's cluster was last seen with other keys and other seeds: if this is still the same cluster, keep it by setting `former_key` to `Some({key:#010x})` in the node's config\nif the node has moved to another cluster, discard the store by deleting its file"
     )]
     #[non_exhaustive]
     OtherCluster {

@@ -8,7 +8,8 @@
 //! - The record holds fingerprints and hashes, never a key.
 //! - Keys that share none with the cluster's are recorded only once a member has used one, and such
 //!   seeds only once one is a member. A host that gets another cluster's key file while it runs, or
-//!   gets the key and the seeds at two restarts, therefore keeps the record of its old cluster.
+//!   gets the key and the seeds at two restarts, therefore keeps the record of its old cluster. The
+//!   exception is a store without members: no member could confirm its new key.
 //! - The record counts only beside a [marked](mark) stamp. Release 0.12.0 keeps the record without
 //!   updating it, but replaces the stamp in every batch.
 

@@ -200,7 +200,7 @@ fn other_cluster_lines(file: &Path, key: u32) -> [String; 2] {
     let file = shell_argument(file);
     [
         format!(
-            "{file} last ran with other keys and other seeds: if this is still the same cluster, keep it by starting once with --former-key {key:08x}"
+            "the cluster of {file} was last seen with other keys and other seeds: if this is still the same cluster, keep it by starting once with --former-key {key:08x}"
         ),
         format!(
             "if this host has moved to another cluster, discard the store: gossip store reset {file} --yes"
