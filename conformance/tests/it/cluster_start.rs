@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use conformance::sim::network::Delay;
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND};
-use gossip_core::{Event, Readiness, SeedList};
+use gossip_core::{Event, Readiness};
 
 /// The wait for a running cluster, with the default settings.
 const WAIT: Duration = Duration::from_millis(6500);
@@ -126,42 +126,25 @@ fn a_call_that_arrives_just_in_time_over_a_long_link_ends_the_wait() {
 fn a_seed_that_is_gone_costs_a_few_calls_and_lookups_per_interval() {
     for nodes in [10, 200] {
         let mut cluster = Cluster::of(nodes).seeds(0..3).form();
-        let names = ["live:1".to_owned(), "gone:1".to_owned(), "no:1".to_owned()];
-        let mut list = SeedList::parse(&[], &names).unwrap();
-        for (name, number) in names.iter().zip([0, 2]) {
-            let address = cluster.node(5).seeds()[number];
-            list.found(name, [address], address);
-        }
-        list.missed("no:1", "no such host");
         let exchanges = |cluster: &Cluster| -> u64 {
-            (3..nodes)
-                .map(|it| cluster.node(it).metrics().exchanges)
-                .sum()
+            let members = (3..nodes).map(|it| cluster.node(it));
+            members.map(|it| it.metrics().exchanges).sum()
         };
+        // The exchanges, and the members that have the turn for lookups, per interval.
         let measure = |cluster: &mut Cluster| {
-            let (before, mut wanted) = (exchanges(cluster), Vec::new());
+            cluster.pass(MINUTE);
+            let (before, mut turns) = (exchanges(cluster), 0);
             for _ in 0..200 {
                 cluster.pass(SECOND);
-                for number in 3..nodes {
-                    let names = cluster.node(number).names_to_resolve(&list);
-                    wanted.extend(names.map(str::to_owned));
-                }
+                let members = (3..nodes).map(|it| cluster.node(it));
+                turns += members.filter_map(|it| it.seed_lookup_period()).count();
             }
-            let lookups = names
-                .each_ref()
-                .map(|name| wanted.iter().filter(|it| *it == name).count() / 200);
-            ((exchanges(cluster) - before) / 200, lookups)
+            ((exchanges(cluster) - before) / 200, turns / 200)
         };
-        cluster.pass(MINUTE);
-        let (idle, _) = measure(&mut cluster);
+        let (idle, idle_turns) = measure(&mut cluster);
         cluster.leave(2);
-        cluster.pass(MINUTE);
-        let (busy, [live, gone, failed]) = measure(&mut cluster);
+        let (busy, turns) = measure(&mut cluster);
         assert!((1..=5).contains(&(busy - idle)), "{idle} -> {busy}");
-        assert_eq!(live, 0);
-        assert!(
-            (2..=3).contains(&gone) && (2..=3).contains(&failed),
-            "{gone}, {failed}"
-        );
+        assert!((2..=3).contains(&idle_turns) && (2..=3).contains(&turns));
     }
 }

@@ -11,16 +11,15 @@ use std::time::Duration;
 
 use gossip_core::adapter::{Config, Faults, SpawnError};
 use gossip_core::logging::{Logger, escape, log, log_limited};
-use gossip_core::{Instant, Node, Seed, SeedList, Standing};
+use gossip_core::{Instant, Node, Seed, SeedList};
 
 use crate::lookup;
 use crate::mapping::AddressMap;
 
 /// The maximum number of concurrent lookups. Each has a thread, because the system resolver blocks.
 const MAX_LOOKUPS: usize = 16;
-/// The delay between lookups of a name while a joining node misses its seed, and the minimum of
-/// `Config::resolve_every`.
-const RETRY: Duration = Duration::from_secs(2);
+/// The minimum of `Config::resolve_every`.
+const MIN_PERIOD: Duration = Duration::from_secs(2);
 
 type Answer = io::Result<Vec<SocketAddr>>;
 
@@ -30,8 +29,7 @@ type Answer = io::Result<Vec<SocketAddr>>;
 /// own schedule, and up to 16 lookups run at a time, so a slow name does not delay the others. A
 /// name is resolved again:
 ///
-/// - after one gossip interval, while the node [asks for it](Node::names_to_resolve). A joining
-///   node waits 2 s instead, because many may start at once;
+/// - after one or two gossip intervals, while it is [the node's turn](Node::seed_lookup_period);
 /// - otherwise after `Config::resolve_every`.
 #[derive(Debug)]
 pub struct Resolver {
@@ -42,11 +40,8 @@ pub struct Resolver {
     schedules: BTreeMap<String, Schedule>,
     /// The names with a lookup in progress, including those that are no longer seeds.
     running: BTreeSet<String>,
-    /// The names that the node asked for at the last `poll`.
-    wanted: Vec<String>,
-    /// The delay between lookups of those names.
-    retry: Duration,
-    interval: Duration,
+    /// The delay between lookups of a name, as of the last `poll`.
+    delay: Duration,
     /// When the next lookup is due. `None` if only the end of a lookup can start one.
     deadline: Option<Instant>,
     is_changed: bool,
@@ -88,12 +83,10 @@ impl Resolver {
             published: None,
             schedules: BTreeMap::new(),
             running: BTreeSet::new(),
-            wanted: Vec::new(),
-            retry: RETRY,
-            interval: config.node.interval,
+            delay: Duration::ZERO,
             deadline: None,
             is_changed: false,
-            period: config.resolve_every.max(RETRY),
+            period: config.resolve_every.max(MIN_PERIOD),
             local,
             addresses,
             lookup: lookup::resolve,
@@ -144,14 +137,19 @@ impl Resolver {
     /// Passes the results of finished lookups to the node and to `faults.unresolved`, and starts
     /// the lookups that are due. Returns when the next one is due.
     ///
-    /// Call it in every turn of the event loop, before the node's `poll_transmit`. Its cost
-    /// does not depend on the number of members.
+    /// Call it in every turn of the event loop, before the node's `poll_transmit`. It is O(1),
+    /// unless a lookup starts or ends.
     pub fn poll(&mut self, now: Instant, node: &mut Node, faults: &mut Faults) -> Option<Instant> {
         self.logger.flush(now);
         while let Ok((name, answer)) = self.answers.try_recv() {
             self.on_answer(now, &name, answer);
         }
-        self.review_wanted(node);
+        let turn = node.seed_lookup_period();
+        let delay = turn.map_or(self.period, |it| it.min(self.period));
+        if delay != self.delay && !self.schedules.is_empty() {
+            self.delay = delay;
+            self.is_changed = true;
+        }
         if self.is_changed || self.deadline.is_some_and(|due| due <= now) {
             self.start_lookups(now);
             self.publish(now, node, faults);
@@ -218,34 +216,13 @@ impl Resolver {
         schedule.has_failed = failure.is_some();
     }
 
-    fn review_wanted(&mut self, node: &Node) {
-        let retry = match node.standing() {
-            Standing::Joining => RETRY,
-            _ => self.interval,
-        };
-        if retry != self.retry || !node.names_to_resolve(&self.seeds).eq(&self.wanted) {
-            let names = node.names_to_resolve(&self.seeds);
-            self.wanted = names.map(str::to_owned).collect();
-            self.retry = retry;
-            self.is_changed = true;
-        }
-    }
-
-    fn delay(&self, name: &String) -> Duration {
-        if self.wanted.contains(name) {
-            self.retry.min(self.period)
-        } else {
-            self.period
-        }
-    }
-
     /// Starts the most overdue lookups, and sets the deadline for the others.
     fn start_lookups(&mut self, now: Instant) {
         self.deadline = None;
         while self.running.len() < MAX_LOOKUPS {
             let idle = self.schedules.iter();
             let idle = idle.filter(|(name, _)| !self.running.contains(*name));
-            let due = idle.map(|(name, schedule)| (schedule.due(self.delay(name)), name));
+            let due = idle.map(|(name, schedule)| (schedule.due(self.delay), name));
             let Some((due, name)) = due.min() else { return };
             if due > now {
                 self.deadline = Some(due);

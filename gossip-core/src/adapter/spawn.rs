@@ -60,8 +60,9 @@ pub struct Config {
     /// Where to find the cluster, each a [`Seed`](crate::Seed) as text, after the addresses in
     /// `node.seeds`. The adapter resolves names periodically.
     pub seeds: Vec<String>,
-    /// The period of the lookups of seed names, at least 2 s. Default 60 s, a common DNS TTL. The
-    /// name of a silent or absent seed is looked up [earlier](Node::names_to_resolve).
+    /// The maximum time between this node's lookups of a seed name, at least 2 s. Default 60 s, a
+    /// common DNS TTL. The members also [take turns](Node::seed_lookup_period) to look the names
+    /// up every few intervals.
     pub resolve_every: Duration,
     /// The built-in transport. Default [`TransportKind::Udp`].
     pub transport: TransportKind,

@@ -239,21 +239,13 @@ impl SeedList {
 
     /// The delay before the next lookup: `every`, but at least two seconds, and two seconds if the
     /// latest lookup of any name failed. A seed that has moved needs an earlier lookup, for which
-    /// [`Node::names_to_resolve`](crate::Node::names_to_resolve) asks.
+    /// [`Node::seed_lookup_period`](crate::Node::seed_lookup_period) asks.
     #[must_use]
     pub fn pause(&self, every: Duration) -> Duration {
         match self.entries.iter().any(|entry| entry.error.is_some()) {
             true => SEED_RETRY_DELAY,
             false => every.max(SEED_RETRY_DELAY),
         }
-    }
-
-    /// Each name with its addresses, and whether its latest lookup failed.
-    pub(crate) fn lookups(&self) -> impl Iterator<Item = (&str, &[SocketAddr], bool)> {
-        self.entries.iter().filter_map(|entry| {
-            let name = entry.name.as_deref()?;
-            Some((name, entry.addresses.as_slice(), entry.error.is_some()))
-        })
     }
 
     fn named(&mut self, name: &str) -> impl Iterator<Item = &mut SeedEntry> {

@@ -1,6 +1,6 @@
 //! The readiness view, and the seed list that it depends on.
 
-use core::net::SocketAddr;
+use core::time::Duration;
 
 use super::machine::Node;
 use crate::api::command::Command;
@@ -99,24 +99,23 @@ impl Node {
         self.local.skip_start_wait();
     }
 
-    /// The names in `list` to look up again within one interval, because their seeds may have
-    /// moved. Pass the results to [`handle_seeds`](Self::handle_seeds).
+    /// The time between lookups of the seed names, while it is this node's turn to look them up.
+    /// Pass the results to [`handle_seeds`](Self::handle_seeds). O(1).
     ///
-    /// A name is listed while a heartbeat from one of its addresses is late. If its lookup has failed
-    /// or one of its addresses has no live member, about three members per datacenter list it at a
-    /// time. A joining node lists all names. The view can change with any input. O(addresses ×
-    /// neighbours).
-    pub fn names_to_resolve<'a>(&'a self, list: &'a SeedList) -> impl Iterator<Item = &'a str> {
+    /// A name can move to a new, empty node at any time, and a member must call that node before it
+    /// [starts a cluster](Readiness::AwaitingCluster). About three members per datacenter have the
+    /// turn at a time, and so does every node that is still joining. The period is two intervals, or
+    /// one while a member misses a seed. The view can change with any timeout.
+    #[must_use]
+    pub fn seed_lookup_period(&self) -> Option<Duration> {
         let is_joining = self.local.standing() == Standing::Joining;
-        let is_missed = |seed: &SocketAddr| {
-            self.absent_seeds.addresses().contains(seed)
-                || self.failure.misses_heartbeat_from(&self.members, *seed)
-        };
-        list.lookups()
-            .filter_map(move |(name, addresses, has_failed)| {
-                let is_retried = has_failed && self.absent_seeds.is_own_turn();
-                (is_joining || is_retried || addresses.iter().any(is_missed)).then_some(name)
-            })
+        if !self.absent_seeds.addresses().is_empty() {
+            Some(self.env.intervals(1))
+        } else if is_joining || self.absent_seeds.is_own_turn() {
+            Some(self.env.intervals(2))
+        } else {
+            None
+        }
     }
 
     /// Whether reads of the map show the cluster's data, rather than a map that has not arrived.

@@ -164,7 +164,11 @@ impl Node {
             self.local.contact_seeds(env, members, effects);
         } else {
             let is_own = |seed| self.local.is_own_seed(env, seed);
-            self.absent_seeds.on_round(env, members, node, is_own);
+            // Datacenters usually have seeds of their own, which the others do not list.
+            let listed = members.table.live_in_datacenter(env.own_id);
+            let running = self.failure.attendance(members).estimate(listed);
+            self.absent_seeds
+                .on_round(env, members, node, running, is_own);
             // A lone node has contacted all of its seeds already.
             if members.table.live_len() > 1 {
                 for seed in self.absent_seeds.addresses() {

@@ -41,7 +41,7 @@ const KEY_DESCRIPTIONS: [(&str, &str); 20] = [
     ("preset", "The defaults for [protocol]: lan, wan, local or low_traffic"),
     ("allow_unnamed_cluster", "Allow TLS off loopback without a cluster name or tls.name. An explicitly empty cluster does the same, but cannot be a variable"),
     ("seeds_to_come", "Whether a node without seeds waits for those of a reload, instead of starting a cluster"),
-    ("resolve_every", "The time between lookups of seed names, at least 2 s"),
+    ("resolve_every", "The maximum time between lookups of seed names, at least 2 s"),
     ("tls.check_every", "The time between checks of the TLS files for changes, by default 10 s; 0 turns them off"),
     ("receive_buffer", "The UDP receive buffer to request, in bytes; 0 keeps the system's default"),
     ("udp_offload", "Whether UDP uses batched system calls and segmentation offload where available"),

@@ -7,7 +7,7 @@ use gossip_core::{Command, SeedList};
 
 use crate::sim::{HostId, Time, World};
 
-/// The default time between lookups of a name that the node does not ask for.
+/// The default time between lookups of a name, unless it is the node's turn.
 const RESOLVE_EVERY: Duration = Duration::from_secs(60);
 
 /// The resolver of one process.
@@ -36,16 +36,10 @@ impl Lookups {
 
     /// Does the lookups that are due. Returns the command for the node if an address has changed.
     pub(super) fn poll(&mut self, world: &World, host: HostId) -> Option<Command> {
-        let host = world.host(host);
-        let wanted = host.node()?.names_to_resolve(&self.list);
-        let wanted: Vec<String> = wanted.map(str::to_owned).collect();
+        let node = world.host(host).node()?;
+        let delay = node.seed_lookup_period().unwrap_or(RESOLVE_EVERY);
         let before = self.list.addresses();
         for (name, (seed, looked_up)) in &mut self.names {
-            let delay = if wanted.contains(name) {
-                host.config().interval
-            } else {
-                RESOLVE_EVERY
-            };
             if *looked_up + delay <= world.now() {
                 *looked_up = world.now();
                 let address = world.host(*seed).address();

@@ -1,7 +1,7 @@
 //! Draws a restart of seeds that have no stores.
 //!
 //! Any subset of the seeds stops, by a crash or a leave, and returns at the old or at a new address.
-//! Meanwhile, any of the other members pause for as long as the defaults tolerate. Nothing is
+//! Sometimes most other members do too. Meanwhile, any of the other members pause for as long as the defaults tolerate. Nothing is
 //! written, so each of those members holds the whole map throughout.
 
 use core::time::Duration;
@@ -37,6 +37,11 @@ pub(super) fn draw(seed: u64, rng: &mut ChaCha8Rng) -> Procedure {
         let count = 1 + pick(rng, listed.min(founders - 1));
         while restarted.len() > count {
             restarted.swap_remove(pick(rng, restarted.len()));
+        }
+        // A rack or a node pool fails, and takes all members but a few with it.
+        if chance(rng, 0.25) {
+            let survivors = 1 + pick(rng, 3);
+            restarted.extend((listed..founders.saturating_sub(survivors)).map(HostId::at));
         }
         steps.extend(restart(rng, config.interval, founders, &restarted));
     }

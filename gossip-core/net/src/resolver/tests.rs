@@ -1,7 +1,7 @@
 use std::sync::{Arc, Mutex};
 use std::task::Wake;
 
-use gossip_core::{Command, Status, UnixTime};
+use gossip_core::{Command, UnixTime};
 
 use super::*;
 
@@ -130,26 +130,24 @@ fn a_joining_node_resolves_its_names_every_two_seconds() {
     assert_eq!(alone.delays(), [2, 2, 2]);
 }
 
+/// The name may have moved to a new node, although its old address still has a member.
 #[test]
-fn a_member_resolves_the_name_of_an_absent_seed_once_per_interval() {
-    let mut a = Fixture::new(1, &["stale:9", "10.0.0.1:2"]);
-    a.settle(0);
-    a.meet(&mut Fixture::first(2));
-    a.run_for(Duration::from_millis(1200));
-    assert_eq!(a.delays::<4>()[1..], [1, 1, 1]);
-}
-
-#[test]
-fn the_name_of_a_live_seed_is_resolved_early_only_once_its_heartbeat_is_late() {
+fn a_member_resolves_the_name_of_a_live_seed_while_it_has_the_turn() {
     let mut a = Fixture::new(1, &["seed:2"]);
     a.settle(0);
     a.meet(&mut Fixture::first(2));
     assert_eq!(a.poll(), Some(a.now.saturating_add(LIMIT)));
+    a.run_for(Duration::from_millis(500));
+    assert_eq!(a.delays::<4>()[1..], [2, 2, 2]);
+}
 
-    a.run_for(Duration::from_secs(3));
-    let seed = a.node.members().find(|it| it.address() == at(2)).unwrap();
-    assert_ne!(seed.status(), Status::Down);
-    assert_eq!(a.delays(), [1, 1, 1]);
+#[test]
+fn a_member_that_misses_a_seed_resolves_its_names_once_per_interval() {
+    let mut a = Fixture::new(1, &["stale:9", "10.0.0.1:2"]);
+    a.settle(0);
+    a.meet(&mut Fixture::first(2));
+    a.run_for(Duration::from_secs(15));
+    assert_eq!(a.delays::<4>()[1..], [1, 1, 1]);
 }
 
 #[test]

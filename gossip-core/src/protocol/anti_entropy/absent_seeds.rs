@@ -2,7 +2,7 @@
 //!
 //! Such a seed may have restarted without its data, and then starts a new cluster unless a member
 //! calls it in time (rule N3c). The members take turns, so that a seed which is gone for good costs
-//! a few calls per interval in a cluster of any size.
+//! a few calls per interval in a cluster of any size. The same turns serve for the lookups of names.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -22,16 +22,18 @@ pub(crate) struct AbsentSeeds {
 }
 
 impl AbsentSeeds {
-    /// Selects the seeds of a new round. O(seeds × members) if it is this node's turn, and otherwise
+    /// Selects the seeds of a new round. `running` estimates the members of this datacenter that
+    /// can take turns. O(seeds × members) if it is this node's turn, and otherwise
     /// O(1).
     pub(crate) fn on_round(
         &mut self,
         env: &Env,
         members: &Members,
         node: NodeFacts,
+        running: u64,
         is_own: impl Fn(SocketAddr) -> bool,
     ) {
-        self.is_own_turn = has_turn(env, members);
+        self.is_own_turn = has_turn(env, members, running);
         self.addresses.clear();
         if !self.is_own_turn {
             return;
@@ -58,16 +60,17 @@ impl AbsentSeeds {
     }
 }
 
-fn has_turn(env: &Env, members: &Members) -> bool {
+fn has_turn(env: &Env, members: &Members, running: u64) -> bool {
     // No other member of its datacenter may have a route to a remote seed.
     if env.config.bridge && members.table.is_bridge(env.own_id) {
         return true;
     }
     let round = env.now.as_nanos().checked_div(nanos(env.config.interval));
     let offset = round.unwrap_or(0).wrapping_mul(CALLERS);
-    // Datacenters usually have seeds of their own, which the others do not list.
-    let live = members.table.live_in_datacenter(env.own_id);
-    let live = u64::try_from(live).unwrap_or(u64::MAX);
-    let turn = env.own_id.as_u64().wrapping_add(offset).checked_rem(live);
-    turn.is_some_and(|it| it < CALLERS)
+    let turn = env
+        .own_id
+        .as_u64()
+        .wrapping_add(offset)
+        .checked_rem(running);
+    turn.is_none_or(|it| it < CALLERS)
 }

@@ -17,6 +17,22 @@ use crate::model::membership::ownership::{ContactFields, Group};
 use crate::model::membership::{Contact, MemberState, Record, Reported, Table};
 use crate::wire::message::Hint;
 
+/// A sample of the members that are listed as live: those that this node observes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Attendance {
+    observed: u64,
+    heard: u64,
+}
+
+impl Attendance {
+    /// Estimates how many of `listed` live members still run. Verdicts take several intervals.
+    pub(crate) fn estimate(self, listed: usize) -> u64 {
+        let listed = u64::try_from(listed).unwrap_or(u64::MAX);
+        let heard = listed.saturating_mul(self.heard);
+        heard.checked_div(self.observed).unwrap_or(listed)
+    }
+}
+
 /// A token that lets only this module set when a member was last heard, and whether it hears this
 /// node.
 pub(crate) struct ContactKey(());
@@ -317,14 +333,18 @@ impl Failure {
         all.find(is_local)
     }
 
-    /// Whether this node observes a live member at `address`, and its heartbeat is late.
-    pub(crate) fn misses_heartbeat_from(&self, members: &Members, address: SocketAddr) -> bool {
-        let late = self
-            .observations
-            .iter()
-            .filter(|o| o.is_overdue() || o.is_silent());
-        late.filter_map(|o| members.table.get(o.id))
-            .any(|it| it.state() == MemberState::Live && it.address() == Some(address))
+    /// The number of live members that this node observes, and how many of them it hears in time.
+    pub(crate) fn attendance(&self, members: &Members) -> Attendance {
+        let mut attendance = Attendance::default();
+        for observation in &self.observations {
+            if members.table.is_live(observation.id) {
+                count(&mut attendance.observed);
+                if !observation.is_overdue() && !observation.is_silent() {
+                    count(&mut attendance.heard);
+                }
+            }
+        }
+        attendance
     }
 
     /// Whether this node finds a member silent, by its observation or by a probe.
