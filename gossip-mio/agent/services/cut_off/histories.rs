@@ -206,7 +206,7 @@ impl History {
             .form();
         let started = Instant::now();
         let mut history = Self {
-            judge: Judge::new(started + cluster.now(), cluster.config().interval),
+            judge: Judge::new(started + cluster.now(), cluster.config()),
             model: Model {
                 near: cluster.numbers().collect(),
                 ..Model::default()
@@ -313,7 +313,7 @@ impl History {
                 self.cluster.crash(0);
                 self.start(0);
                 let now = self.started + self.cluster.now();
-                self.judge = Judge::new(now, self.cluster.config().interval);
+                self.judge = Judge::new(now, self.cluster.config());
                 let saved = serde_json::from_str(&saved.unwrap()).unwrap();
                 self.judge.restore(saved, false);
                 self.model.has_survivor = self.model.has_saved_survivor;

@@ -6,7 +6,7 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::{Duration, Instant};
 
-use gossip_mio::gossip_core::{Member, MemberSnapshot, Node, Readiness, Status};
+use gossip_mio::gossip_core::{Config, Member, MemberSnapshot, Node, Readiness, Status};
 use serde::{Deserialize, Serialize};
 
 use super::losses::{Filter, Losses, LostSet};
@@ -107,6 +107,8 @@ pub(super) struct Judge {
     phase: Phase,
     started: Instant,
     contact_time: Duration,
+    /// The time after the start in which members find the agent, even if they pause.
+    return_time: Duration,
     /// Whether the store provided the cluster's keys, which are about as recent as a consumer's copy.
     has_stored_map: bool,
     /// Whether the operator has declared the absent members gone, and none has appeared since.
@@ -115,11 +117,14 @@ pub(super) struct Judge {
 }
 
 impl Judge {
-    pub(super) fn new(now: Instant, interval: Duration) -> Self {
+    pub(super) fn new(now: Instant, config: &Config) -> Self {
+        let interval = config.interval;
+        let contact_time = interval * CONTACT_INTERVALS;
         Self {
             phase: Phase::Starting,
             started: now,
-            contact_time: interval * CONTACT_INTERVALS,
+            contact_time,
+            return_time: contact_time + interval.mul_f64(config.acceptable_pause),
             has_stored_map: false,
             is_confirmed: false,
             losses: Losses::new(interval),
@@ -281,7 +286,12 @@ impl Judge {
         let may_meet_peer = self.phase == Phase::Starting && !facts.has_met_peer;
         // Peers that have just been learned are not reported as up yet.
         let may_come_up = facts.has_joining_peer && self.has_just_started(facts);
-        if members.is_empty() && (may_meet_peer || may_come_up || self.losses.awaits(filter)) {
+        // A store lets an agent join peers that have restarted too, and know no other member yet.
+        let may_return = (facts.expects_peers || facts.has_joining_peer)
+            && !self.is_confirmed
+            && facts.now < self.started + self.return_time;
+        let may_fill = may_meet_peer || may_come_up || may_return;
+        if members.is_empty() && (may_fill || self.losses.awaits(filter)) {
             return Err(Doubt::Settling);
         }
         Ok(List {
@@ -323,7 +333,7 @@ mod tests {
                 has_live_peer: false,
                 is_unanswered: false,
             };
-            let mut judge = Judge::new(facts.now, INTERVAL);
+            let mut judge = Judge::new(facts.now, &Config::lan());
             judge.has_stored_map = facts.has_keys;
             Self(judge, facts)
         }
@@ -362,7 +372,16 @@ mod tests {
         assert_eq!(agent.waits(), [Some(Unmet); 3]);
         assert_eq!(agent.after(|it| it.has_keys = true), [Some(Unmet); 3]);
         assert_eq!(agent.meets_peer(), [None, Some(Settling), Some(Settling)]);
+        assert_eq!(agent.waits(), [None, None, Some(Settling)]);
         assert_eq!(agent.waits(), SERVED);
+    }
+
+    #[test]
+    fn an_empty_list_waits_for_the_members_that_a_restarted_peer_does_not_know() {
+        let mut agent = Agent::bootstrapped(1);
+        assert_eq!(agent.meets_peer(), [None, None, Some(Settling)]);
+        assert_eq!(agent.waits(), [None, None, Some(Settling)]);
+        assert_eq!(agent.after(|it| it.expects_peers = false), SERVED);
     }
 
     #[test]
@@ -391,6 +410,8 @@ mod tests {
         assert_eq!(doubts, [Some(Settling), None, Some(Settling)]);
         assert_eq!(agent.after(|it| it.has_keys = true)[0], None);
         assert_eq!(agent.waits(), SERVED);
+        agent.waits();
+        agent.waits();
         assert_eq!(agent.after(|it| it.expects_peers = true), SERVED);
     }
 
@@ -402,6 +423,8 @@ mod tests {
         assert_eq!(agent.after(|_| ()), [Some(Settling); 3]);
         assert_eq!(agent.waits(), SERVED);
         assert_eq!(agent.restarted().waits(), SERVED);
+        agent.waits();
+        agent.waits();
         assert_eq!(agent.meets_peer(), SERVED);
         assert_eq!(agent.restarted().waits(), [Some(Unmet); 3]);
     }

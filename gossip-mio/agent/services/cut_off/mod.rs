@@ -67,7 +67,7 @@ impl CutOff {
             handle,
             bootstraps: config.node.bootstrap,
             state: Mutex::new(State {
-                judge: Judge::new(Instant::now(), config.node.interval),
+                judge: Judge::new(Instant::now(), &config.node),
                 missing_members: 0,
                 affected: None,
             }),

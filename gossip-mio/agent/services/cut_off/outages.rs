@@ -85,7 +85,7 @@ impl History {
         let backends = sites[1..].iter().flat_map(|site| &site[GATEWAYS..]);
         let backends: Set = backends.copied().collect();
         let mut history = Self {
-            judge: Judge::new(started + cluster.now(), cluster.config().interval),
+            judge: Judge::new(started + cluster.now(), cluster.config()),
             balancer: sites[0][position],
             cluster,
             sites,
@@ -156,7 +156,7 @@ impl History {
         self.cluster.crash(self.balancer);
         self.cluster.start(self.balancer);
         let now = self.started + self.cluster.now();
-        self.judge = Judge::new(now, self.cluster.config().interval);
+        self.judge = Judge::new(now, self.cluster.config());
         self.judge.restore(saved, false);
     }
 
