@@ -261,7 +261,15 @@ impl Resolver {
         if (seeds.is_empty() && is_pending) || self.published.as_ref().is_some_and(is_same) {
             return;
         }
-        node.handle_seeds(now, &self.seeds);
+        // Nor must a changed answer drop the seeds that it has added.
+        let mut list = self.seeds.clone();
+        if let Some(old) = self.published.as_ref().map(SeedList::addresses) {
+            let is_added = |seed: &&SocketAddr| !old.contains(seed) && !seeds.contains(seed);
+            for seed in node.seeds().iter().filter(is_added) {
+                list.push(*seed);
+            }
+        }
+        node.handle_seeds(now, &list);
         self.published = Some(self.seeds.clone());
     }
 }

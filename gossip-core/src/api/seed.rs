@@ -13,7 +13,7 @@ use core::str::FromStr;
 use core::time::Duration;
 
 /// The delay after a failed lookup, and the minimum period of lookups.
-const SEED_RETRY_DELAY: Duration = Duration::from_secs(2);
+pub(crate) const SEED_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// A configured seed: an IP address or a host name, each with an optional port, or an SRV name.
 ///
@@ -158,6 +158,11 @@ impl SeedList {
         Ok(Self {
             entries: entries.collect::<Result<_, _>>()?,
         })
+    }
+
+    /// Appends a seed that needs no lookup.
+    pub fn push(&mut self, address: SocketAddr) {
+        self.entries.push(SeedEntry::new(Seed::Address(address)));
     }
 
     /// All addresses known so far, in the order of the seeds.

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use super::machine::Node;
 use crate::api::command::Command;
-use crate::api::seed::SeedList;
+use crate::api::seed::{SEED_RETRY_DELAY, SeedList};
 use crate::base::time::Instant;
 use crate::protocol::local::Standing;
 use crate::protocol::local::readiness::{MapSync, Readiness};
@@ -105,13 +105,15 @@ impl Node {
     /// A name can move to a new, empty node at any time, and a member must call that node before it
     /// [starts a cluster](Readiness::AwaitingCluster). About three members per datacenter have the
     /// turn at a time, and so does every node that is still joining. The period is two intervals, or
-    /// one while a member misses a seed. The view can change with any timeout.
+    /// one while a member misses a seed, and at most 2 s while joining. The view can change with any
+    /// timeout.
     #[must_use]
     pub fn seed_lookup_period(&self) -> Option<Duration> {
-        let is_joining = self.local.standing() == Standing::Joining;
-        if !self.absent_seeds.addresses().is_empty() {
+        if self.local.standing() == Standing::Joining {
+            Some(self.env.intervals(2).min(SEED_RETRY_DELAY))
+        } else if !self.absent_seeds.addresses().is_empty() {
             Some(self.env.intervals(1))
-        } else if is_joining || self.absent_seeds.is_own_turn() {
+        } else if self.absent_seeds.is_own_turn() {
             Some(self.env.intervals(2))
         } else {
             None

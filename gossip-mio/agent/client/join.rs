@@ -22,8 +22,8 @@ const MAX_WAIT: Duration = Duration::from_secs(2);
 /// Add seeds to a running agent and report whether they answer
 ///
 /// Waits up to two seconds, then prints the outcome for each address, with the likely cause if it
-/// does not answer. The agent keeps the seeds until it restarts or next updates its configured
-/// ones, such as after a DNS lookup.
+/// does not answer. The agent keeps the seeds until it restarts, or a reload changes its
+/// configured ones.
 #[derive(Args, Debug)]
 pub(crate) struct Join {
     /// The seeds to add

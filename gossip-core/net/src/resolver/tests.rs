@@ -223,6 +223,33 @@ fn an_unchanged_answer_keeps_seeds_that_were_set_by_command() {
 }
 
 #[test]
+fn a_changed_answer_keeps_seeds_that_were_added_by_command() {
+    let mut a = Fixture::new(1, &["seed:2"]);
+    a.settle(0);
+    let seeds = vec![at(2), at(3)];
+    let command = Command::SetSeeds { seeds };
+    a.node.handle_command(a.now, command).unwrap();
+    a.resolver.lookup = |_| Ok(vec![at(4)]);
+    a.delays::<2>();
+    assert_eq!(a.node.seeds(), [at(4), at(3)]);
+    a.resolver.set_seeds(&texts(&["10.0.0.1:5"])).unwrap();
+    a.settle(0);
+    assert_eq!(a.node.seeds(), [at(5)]);
+}
+
+#[test]
+fn a_long_interval_does_not_delay_the_lookups_of_a_joining_node() {
+    let mut a = Fixture::new(1, &["missing"]);
+    let mut config = Config::new("1", at(1));
+    config.node.interval = Duration::from_secs(10);
+    config.node.seeds_to_come = true;
+    a.node = config
+        .node(at(1), [1; 32], UnixTime::from_millis(1))
+        .unwrap();
+    assert_eq!(a.delays(), [2, 2]);
+}
+
+#[test]
 #[cfg(not(feature = "srv"))]
 fn an_srv_seed_is_refused_without_the_feature() {
     let seeds = texts(&["_gossip._udp.example"]);
