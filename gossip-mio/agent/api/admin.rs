@@ -19,6 +19,8 @@ pub(crate) struct KeyListing {
     pub(crate) unsupported: Vec<String>,
     /// Those of `unknown` to which this agent needs no route.
     pub(crate) behind_bridges: Vec<String>,
+    /// Those of `unknown` that are still joining, and so are not queried.
+    pub(crate) joining: Vec<String>,
     pub(crate) down: Vec<String>,
     pub(crate) left: Vec<String>,
     pub(crate) accept_changes: Vec<String>,

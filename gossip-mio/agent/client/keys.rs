@@ -78,8 +78,8 @@ pub(crate) struct Use {
     /// The key's fingerprint, from gossip keys list
     fingerprint: String,
 
-    /// Do not check members that cannot report their keys: those without queries, and those behind
-    /// bridges. Check them yourself first
+    /// Do not check members that cannot report their keys: those without queries, behind bridges or
+    /// still joining. Check them yourself first
     #[arg(long, conflicts_with = "cluster")]
     skip_unverifiable: bool,
 
@@ -101,8 +101,8 @@ pub(crate) struct Remove {
     /// The key's fingerprint, from gossip keys list
     fingerprint: String,
 
-    /// Do not check members that cannot report their keys: those without queries, and those behind
-    /// bridges. Check them yourself first
+    /// Do not check members that cannot report their keys: those without queries, behind bridges or
+    /// still joining. Check them yourself first
     #[arg(long, conflicts_with = "cluster")]
     skip_unverifiable: bool,
 
@@ -346,19 +346,24 @@ fn all(link: &Link) -> Result<Received<KeyListing>, Failure> {
 /// Names the members that cannot report their keys, with one line for each cause.
 fn unverifiable(found: &KeyListing) -> Vec<String> {
     let groups = [
-        (SilenceCause::Unsupported, &found.unsupported),
-        (SilenceCause::BehindBridges, &found.behind_bridges),
+        (SilenceCause::Unsupported.describe(), &found.unsupported),
+        (
+            SilenceCause::BehindBridges.describe(),
+            &found.behind_bridges,
+        ),
+        ("still joining", &found.joining),
     ];
     let groups = groups.into_iter().filter(|(_, names)| !names.is_empty());
     groups
-        .map(|(cause, names)| format!("{}: {}", cause.describe(), listed(names)))
+        .map(|(cause, names)| format!("{cause}: {}", listed(names)))
         .collect()
 }
 
 /// The members that should have reported their keys, but did not.
 fn unexplained(found: &KeyListing) -> Vec<String> {
     let mut names = found.unknown.clone();
-    names.retain(|name| !found.unsupported.contains(name) && !found.behind_bridges.contains(name));
+    let explained = [&found.unsupported, &found.behind_bridges, &found.joining];
+    names.retain(|name| !explained.iter().any(|list| list.contains(name)));
     names
 }
 

@@ -51,7 +51,11 @@ impl Control {
                     None => {}
                 }
                 match member.status {
-                    Status::Joining | Status::Up | Status::Suspect => listing.unknown.push(name),
+                    Status::Up | Status::Suspect => listing.unknown.push(name),
+                    Status::Joining => {
+                        listing.joining.push(name.clone());
+                        listing.unknown.push(name);
+                    }
                     Status::Down => listing.down.push(name),
                     Status::Leaving | Status::Left => {}
                 }

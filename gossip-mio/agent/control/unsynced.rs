@@ -33,7 +33,8 @@ impl Control {
         }
         // A key change that overlooks a member cuts that member off.
         if matches!(route.response, Some("keys" | "key_change")) {
-            return Err(Refusal::unsynced(error, remedy));
+            let repair = "if its key is wrong, run gossip keys add and gossip keys use --force";
+            return Err(Refusal::unsynced(error, format!("{remedy}; {repair}")));
         }
         let remedy = format!("{remedy}; --allow-unsynced accepts an incomplete result");
         Err(Refusal::unsynced(error, remedy))

@@ -37,6 +37,7 @@ fn answer(mut stream: UnixStream, answers: &Value) {
         return;
     }
     let request = request.trim_end().trim_end_matches(" HTTP/1.1");
+    let request = request.trim_end_matches("?allow_unsynced=true");
     // The page after the last one is empty.
     let body = match &answers[request]["says"] {
         Value::Null => "[]".to_owned(),

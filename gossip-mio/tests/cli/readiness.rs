@@ -7,6 +7,7 @@ use std::time::Instant;
 use crate::agent::{Agent, LIMIT, cluster, gossip};
 use crate::config::File;
 use crate::control::{done, stderr, stdout};
+use crate::harness::until;
 use crate::http::{ask, readable};
 
 /// A socket that never answers, and its address.
@@ -101,6 +102,23 @@ fn keys_do_not_change_before_the_agent_knows_its_members() {
     let held = std::fs::read_to_string(old.path()).unwrap();
     assert!(held.contains(&"ab".repeat(32)));
     done(&a, &["keys", "use", fingerprint, "--force"]);
+}
+
+#[test]
+fn a_joining_member_is_named_as_one_that_cannot_report_its_keys() {
+    let key = File::new("readiness-joining-key", &"ab".repeat(32));
+    let a = Agent::start("a", &["--key-file", key.path()]);
+    let stuck = ["--key-file", key.path(), "--expect=3", "--seed", &a.address];
+    let _b = Agent::start("b", &stuck);
+    until("a knows b", || {
+        a.json(&["status"])["members"]["joining"] == 1
+    });
+    assert!(done(&a, &["keys", "list"]).contains("still joining: b"));
+    let listing = a.json(&["keys", "list"]);
+    let fingerprint = listing["keys"][0]["fingerprint"].as_str().unwrap();
+    let refused = a.cli(&["keys", "use", fingerprint]);
+    assert!(stderr(&refused).contains("still joining"), "{refused:?}");
+    done(&a, &["keys", "use", fingerprint, "--skip-unverifiable"]);
 }
 
 #[test]

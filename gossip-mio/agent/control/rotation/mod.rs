@@ -47,6 +47,7 @@ const MAX_TICKETS_PER_REQUEST: usize = 12;
 const MAX_NAMES_PER_CAUSE: usize = 20;
 
 const NO_ANSWER: &str = "did not answer; check with gossip reach";
+const JOINING: &str = "still joining; retry once it is up, or stop it";
 const BUSY: &str = "busy with another key change; retry";
 
 /// The members that a step concerns.
@@ -118,6 +119,7 @@ impl Control {
         for (id, name) in &members.live {
             match ticket_for(&step, claims.get(id), members.live_hash) {
                 Ok(ticket) => drop(tickets.insert(*id, ticket)),
+                Err(NO_ANSWER) if self.is_joining(*id) => obstacles.add(name, JOINING),
                 Err(NO_ANSWER) => obstacles.add(name, no_answer(self.peers.silence(*id))),
                 Err(cause) => obstacles.add(name, cause),
             }
@@ -162,6 +164,11 @@ impl Control {
             let earlier = earlier.filter(|name| node.member(NodeId::of(name)).is_none());
             left.map(|one| one.name()).chain(earlier).collect()
         })
+    }
+
+    fn is_joining(&self, id: NodeId) -> bool {
+        let status = self.handle.read(|node| Some(node.member(id)?.status()));
+        status == Some(Status::Joining)
     }
 
     fn participants(&self) -> Participants {
