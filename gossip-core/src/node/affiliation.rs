@@ -6,8 +6,8 @@
 //! # Invariants
 //!
 //! - The record holds fingerprints and hashes, never a key.
-//! - Keys that share none with the cluster's are recorded only once a member has used one, and such
-//!   seeds only once one is a member. A host that gets another cluster's key file while it runs, or
+//! - Keys that share none with the cluster's are recorded only once a member has used one, and a
+//!   new seed only once it is a member. A host that gets another cluster's key file while it runs, or
 //!   gets the key and the seeds at two restarts, therefore keeps the record of its old cluster. The
 //!   exception is a store without members: no member could confirm its new key.
 //! - The record counts only beside a [marked](mark) stamp. Release 0.12.0 keeps the record without
@@ -163,7 +163,7 @@ pub(super) struct Tracker {
     /// One bit for each position in the keyring whose key is in `proven_keys`.
     #[cfg(feature = "encryption")]
     proven_positions: u8,
-    /// Whether the node has seeds, none of which is proven.
+    /// Whether the node has a seed that is not proven.
     awaits_member: bool,
     is_changed: bool,
 }
@@ -181,7 +181,7 @@ impl Tracker {
 
     /// A tracker for a node that [continues in](Affiliation::continues_in) its cluster.
     pub(super) fn continuing(recorded: Affiliation, start: Start, has_members: bool) -> Self {
-        // Without members, nobody could ever prove a new key.
+        // Without members, no peer could ever prove a new key.
         let proven_keys = if has_members {
             recorded.keys.clone()
         } else {
@@ -258,7 +258,11 @@ impl Tracker {
             self.proven_keys.clone_from(&keys);
         }
         let seeds = self.review_seeds(seeds, own, is_member);
-        self.awaits_member = !seeds.is_empty() && !shares(&seeds, &self.proven_seeds);
+        let mut proven = seeds.clone();
+        proven.retain(|seed| self.proven_seeds.contains(seed));
+        self.awaits_member = proven.len() < seeds.len();
+        // An added seed that has never answered may be another cluster's.
+        let seeds = if proven.is_empty() { seeds } else { proven };
         let mut current = Affiliation {
             keys: vouched(keys, &mut self.proven_keys),
             seeds: vouched(seeds, &mut self.proven_seeds),

@@ -236,6 +236,15 @@ fn a_store_is_refused_although_the_key_and_the_seeds_change_separately() {
 }
 
 #[test]
+fn an_added_seed_that_never_answers_does_not_identify_the_cluster() {
+    let mut cluster = Cluster::with_data(&[PEER]);
+    cluster.reload(&[PEER, ELSEWHERE], &[]);
+    cluster.run();
+    assert!(!cluster.starts(&[2], &[ELSEWHERE]));
+    assert!(cluster.starts(&[2], &[PEER, ELSEWHERE]));
+}
+
+#[test]
 fn a_store_that_last_ran_without_keys_is_not_refused() {
     let cluster = Cluster::with_data(&[PEER]);
     let cluster = Cluster::start(cluster.records, &settings(&[], &[PEER]), 1);
