@@ -472,6 +472,7 @@ fn deleting_keys_frees_a_full_disk() {
             drop(agent);
             agent = start(folder.path(), 17, None);
         }
+        agent.wait_for_event("ready", |_| true);
         post(&agent, "/v1/delete_prefix", json!({"prefix": "k"}));
         // A failed commit is retried after a second.
         until("the store", || put(&agent, 0) == 200);
