@@ -23,7 +23,7 @@ const MAX_WAIT: Duration = Duration::from_secs(2);
 ///
 /// Waits up to two seconds, then prints the outcome for each address, with the likely cause if it
 /// does not answer. The agent keeps the seeds until it restarts, or a reload changes its
-/// configured ones.
+/// configured ones. An address that a seed name also returns follows that name.
 #[derive(Args, Debug)]
 pub(crate) struct Join {
     /// The seeds to add

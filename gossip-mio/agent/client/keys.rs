@@ -270,11 +270,17 @@ impl Rotate {
                 }
                 let names = listed(&awaited);
                 let causes = unverifiable(&found).join("; ");
-                let advice = |usual: &str| match causes.is_empty() {
-                    true => usual.to_owned(),
-                    false => format!(
-                        "use keys add, use and remove, because some cannot report; {causes}"
-                    ),
+                let cannot_report = found.unsupported.len() + found.behind_bridges.len();
+                let advice = |usual: &str| {
+                    if cannot_report > 0 {
+                        format!(
+                            "use keys add, use and remove, because some cannot report; {causes}"
+                        )
+                    } else if causes.is_empty() {
+                        usual.to_owned()
+                    } else {
+                        format!("{usual}; {causes}")
+                    }
                 };
                 if begun.elapsed() >= self.wait {
                     let advice = advice("run this command again, here and there");

@@ -12,8 +12,7 @@ use crate::http::refusal::Refusal;
 use crate::services::diagnosis::Outcome;
 
 impl Control {
-    /// Adds seeds to the node. If any configured seed is a host name, the next DNS refresh drops
-    /// the added ones, which have had their chance to answer by then.
+    /// Adds seeds to the node, until a reload changes the configured ones.
     pub(super) fn add_seeds(&self, request: &Request) -> Result<Timed<Seeds>, Refusal> {
         let mut added = Vec::new();
         for seed in fields::parse::<NewSeeds>(&request.body)?.seeds {

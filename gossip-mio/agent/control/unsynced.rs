@@ -1,6 +1,6 @@
 //! Refuses the requests that an agent would answer wrongly before it has synced.
 
-use gossip_mio::gossip_core::{BatchOperation, Node};
+use gossip_mio::gossip_core::{BatchOperation, Node, Readiness};
 
 use super::{Control, fields};
 use crate::api::writes;
@@ -25,7 +25,7 @@ impl Control {
         let lack = self
             .handle
             .read(|node| (!has(node, route.needs)).then(|| unsynced_reason(node)));
-        let Some((error, remedy)) = lack else {
+        let Some((error, mut remedy)) = lack else {
             return Ok(());
         };
         if route.needs == Needs::MapForDeletes && !has_deletes(request)? {
@@ -33,8 +33,10 @@ impl Control {
         }
         // A key change that overlooks a member cuts that member off.
         if matches!(route.response, Some("keys" | "key_change")) {
-            let repair = "if its key is wrong, run gossip keys add and gossip keys use --force";
-            return Err(Refusal::unsynced(error, format!("{remedy}; {repair}")));
+            if self.handle.readiness() == Readiness::NoSeedAnswered {
+                remedy += "; if its key is wrong, run gossip keys add and gossip keys use --force";
+            }
+            return Err(Refusal::unsynced(error, remedy));
         }
         let remedy = format!("{remedy}; --allow-unsynced accepts an incomplete result");
         Err(Refusal::unsynced(error, remedy))
