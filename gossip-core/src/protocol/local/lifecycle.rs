@@ -189,6 +189,7 @@ impl Local {
             // Nodes that start one after another must not postpone the end of the wait.
             if self.joining.search.is_needed(env)
                 && let Some(ends_at) = self.joining.search.ends_at()
+                && ends_at > env.now
             {
                 at = at.min(ends_at);
             }
