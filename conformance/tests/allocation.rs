@@ -94,7 +94,10 @@ impl Victim {
     /// Creates one with the given gossip interval.
     fn with(interval: Duration) -> Self {
         let mut alone = Loopback::new(1);
-        alone.start(0, "n0", |config| config.interval = interval);
+        alone.start(0, "n0", |config| {
+            config.interval = interval;
+            config.bootstrap = true;
+        });
         alone.pass(10 * SECOND);
         // A node ignores an unknown address until it has echoed a token.
         alone.prove();
