@@ -26,7 +26,7 @@ const ROUNDS: usize = 8;
 fn main() {
     let mut arguments = Arguments::from_args();
     arguments.test_threads = Some(1);
-    let tests: [(&str, fn()); 8] = [
+    let tests: [(&str, fn()); 9] = [
         ("in_steady_state_nothing_is_allocated", || steady(|_| {})),
         (
             "in_steady_state_nothing_is_allocated_for_encryption",
@@ -39,7 +39,11 @@ fn main() {
         ),
         (
             "a_map_flood_retains_memory_proportional_to_its_size",
-            map_flood,
+            || map_flood(Victim::new, 0),
+        ),
+        (
+            "a_map_flood_before_the_sync_also_retains_the_index_of_active_logs",
+            || map_flood(Victim::joining, ACTIVITY_BYTES_PER_LOG),
         ),
         (
             "out_of_order_batches_retain_half_a_megabyte_until_they_expire",
@@ -93,11 +97,20 @@ impl Victim {
 
     /// Creates one with the given gossip interval.
     fn with(interval: Duration) -> Self {
-        let mut alone = Loopback::new(1);
-        alone.start(0, "n0", |config| {
+        Self::configured(|config| {
             config.interval = interval;
             config.bootstrap = true;
-        });
+        })
+    }
+
+    /// Creates one whose seeds have not answered.
+    fn joining() -> Self {
+        Self::configured(|config| config.interval = 1 * SECOND)
+    }
+
+    fn configured(change: impl Fn(&mut Config)) -> Self {
+        let mut alone = Loopback::new(1);
+        alone.start(0, "n0", change);
         alone.pass(10 * SECOND);
         // A node ignores an unknown address until it has echoed a token.
         alone.prove();
@@ -376,6 +389,10 @@ fn key_of(round: u64, number: u64) -> [u8; 2] {
 /// The memory that fixed-size queues allocate on first use.
 const QUEUES: usize = 12 * 1024;
 
+/// The memory of the baseline and the active logs (rule M27). A synced node begins that index in a
+/// round, and one that is not synced after a delta.
+const ACTIVITY_BYTES_PER_LOG: usize = 64;
+
 /// Compares a node's heap growth with the total allowance of the datagrams that it received.
 struct Budget {
     before: usize,
@@ -480,7 +497,7 @@ fn flood() {
 }
 
 /// The same bound holds for the shared map, with each datagram as full as a node accepts.
-fn map_flood() {
+fn map_flood(new_victim: fn() -> Victim, index_bytes_per_log: usize) {
     type Make = fn(Known, u64, usize) -> Body;
     let cases: [(&str, Make); 5] = [
         ("writes", |_, id, n| flooding_run(id, n, Some(&[]))),
@@ -501,7 +518,7 @@ fn map_flood() {
         }),
     ];
     for (what, make) in cases {
-        let mut victim = Victim::new();
+        let mut victim = new_victim();
         let receiver = Known::of(victim.node(), 0);
         let n = (1..)
             .take_while(|n| is_accepted(&make(receiver, 1, *n)))
@@ -509,7 +526,9 @@ fn map_flood() {
         let mut budget = Budget::new();
         for id in 1..=200 {
             let body = make(receiver, id, n.unwrap());
+            let logs = victim.node().map().logs();
             let holds = victim.holds_more_after(&body);
+            budget.allowed += victim.node().map().logs().saturating_sub(logs) * index_bytes_per_log;
             budget.spend(what, &body, holds);
         }
         let map = victim.node().map();
