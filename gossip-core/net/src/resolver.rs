@@ -37,6 +37,8 @@ pub struct Resolver {
     /// The seed list that was last passed to the node. `None` forces the next `poll` to pass it
     /// again.
     published: Option<SeedList>,
+    /// The seeds that the application has added by command, even if a name now returns them too.
+    added: Vec<SocketAddr>,
     schedules: BTreeMap<String, Schedule>,
     /// The names with a lookup in progress, including those that are no longer seeds.
     running: BTreeSet<String>,
@@ -81,6 +83,7 @@ impl Resolver {
         let mut resolver = Self {
             seeds: SeedList::default(),
             published: None,
+            added: Vec::new(),
             schedules: BTreeMap::new(),
             running: BTreeSet::new(),
             delay: Duration::ZERO,
@@ -131,6 +134,7 @@ impl Resolver {
         self.schedules = names.map(|name| (name, Schedule::default())).collect();
         self.seeds = seeds;
         self.published = None;
+        self.added.clear();
         self.is_changed = true;
     }
 
@@ -264,10 +268,12 @@ impl Resolver {
         // Nor must a changed answer drop the seeds that it has added.
         let mut list = self.seeds.clone();
         if let Some(old) = self.published.as_ref().map(SeedList::addresses) {
-            let is_added = |seed: &&SocketAddr| !old.contains(seed) && !seeds.contains(seed);
-            for seed in node.seeds().iter().filter(is_added) {
-                list.push(*seed);
-            }
+            let added = node.seeds().iter().copied();
+            let added = added.filter(|seed| !old.contains(seed) || self.added.contains(seed));
+            self.added = added.collect();
+        }
+        for seed in self.added.iter().filter(|seed| !seeds.contains(seed)) {
+            list.push(*seed);
         }
         node.handle_seeds(now, &list);
         self.published = Some(self.seeds.clone());

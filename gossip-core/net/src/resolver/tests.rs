@@ -232,6 +232,12 @@ fn a_changed_answer_keeps_seeds_that_were_added_by_command() {
     a.resolver.lookup = |_| Ok(vec![at(4)]);
     a.delays::<2>();
     assert_eq!(a.node.seeds(), [at(4), at(3)]);
+    a.resolver.lookup = |_| Ok(vec![at(3)]);
+    a.delays::<2>();
+    assert_eq!(a.node.seeds(), [at(3)]);
+    a.resolver.lookup = |_| Ok(vec![at(4)]);
+    a.delays::<2>();
+    assert_eq!(a.node.seeds(), [at(4), at(3)]);
     a.resolver.set_seeds(&texts(&["10.0.0.1:5"])).unwrap();
     a.settle(0);
     assert_eq!(a.node.seeds(), [at(5)]);
