@@ -174,7 +174,7 @@ impl Answers {
     }
 
     /// Why the answers have ended without an [`outcome`](Self::outcome). With
-    /// [`SendError::NotReady`], the node did not find its cluster in time and asked nobody. It may
+    /// [`SendError::NotReady`], the node did not find its cluster in time and sent no query. It may
     /// also have left before that, or have been shut down before the query was done.
     #[must_use]
     pub const fn error(&self) -> Option<&SendError> {

@@ -1,7 +1,7 @@
 //! Decides when a joining node may come up (rule N3c).
 //!
-//! A node that has restarted without its data cannot tell a first start from a restart beside a
-//! running cluster, and neither can the other such nodes that it meets.
+//! A node that has restarted without its data cannot distinguish a first start from a restart
+//! beside a running cluster, and neither can the other such nodes that it meets.
 //!
 //! # Invariants
 //!
