@@ -165,6 +165,13 @@ fn check_stay_lost(
     Ok(())
 }
 
+/// Heals the network, and checks that node 4 then shows exactly the members that are not `dead`.
+fn heal_and_check(cluster: &mut Cluster, dead: &[usize]) -> Result<(), String> {
+    cluster.heal();
+    cluster.pass(30 * SECOND);
+    check_view(cluster, 4, dead)
+}
+
 /// A member dies during a first outage of its gateways, so its votes against them stay published.
 /// The choice of the gateways and of that member varies their order on the ring.
 #[test]
@@ -183,18 +190,14 @@ fn a_node_that_restarts_during_an_outage_lists_no_member_of_the_unreachable_site
             cluster.pass(20 * SECOND);
             cluster.crash(dead);
             cluster.pass(12 * SECOND);
-            cluster.heal();
-            cluster.pass(30 * SECOND);
-            check_view(&cluster, 4, &[dead])?;
+            heal_and_check(&mut cluster, &[dead])?;
             cluster.isolate(gateways);
             cluster.pass(20 * SECOND);
             for _ in 0..3 {
                 cluster.restart(4);
                 check_stay_lost(&mut cluster, 4, &site, 60)?;
             }
-            cluster.heal();
-            cluster.pass(30 * SECOND);
-            check_view(&cluster, 4, &[dead])
+            heal_and_check(&mut cluster, &[dead])
         };
         each_draw(3, run).collect()
     });
@@ -213,9 +216,7 @@ fn a_site_that_is_cut_off_just_after_a_death_goes_down_behind_gateways() {
             cluster.isolate([1, 3]);
             cluster.pass(10 * SECOND);
             check_stay_lost(&mut cluster, 4, &site, 60)?;
-            cluster.heal();
-            cluster.pass(30 * SECOND);
-            check_view(&cluster, 4, &[dead])
+            heal_and_check(&mut cluster, &[dead])
         };
         each_draw(3, run).collect()
     });
@@ -237,9 +238,7 @@ fn a_node_that_learns_of_an_unreachable_site_slowly_lists_none_of_its_members() 
         cluster.restart(4);
         check_stay_lost(&mut cluster, 4, &site, 70)?;
         cluster.set_bandwidth(4, Bandwidth::UNLIMITED);
-        cluster.heal();
-        cluster.pass(30 * SECOND);
-        check_view(&cluster, 4, &[])
+        heal_and_check(&mut cluster, &[])
     });
 }
 
@@ -291,6 +290,68 @@ fn a_node_behind_gateways_lists_exactly_the_survivors_of_a_mass_failure() {
             check_view(&cluster, 4, &[])
         };
         each_draw(2, run).collect()
+    });
+}
+
+/// The members die with votes against the earlier dead, who are often adjacent to them on the ring.
+#[test]
+#[ignore = "long"]
+fn a_mass_failure_is_known_in_a_site_of_which_half_was_down_before() {
+    let mut cluster = form(Routes::Firewall, 80, &GATEWAYS);
+    let mut dead = Vec::from_iter(5..50);
+    crash_in_turn(&mut cluster, &dead);
+    dead.extend(crash_most(&mut cluster, 50, 1, 1));
+    cluster.pass(45 * SECOND);
+    assert_all([0, 2, 4], |viewer| check_view(&cluster, viewer, &dead));
+    check_no_false_verdict(&cluster, &dead).unwrap();
+}
+
+/// Crashes both gateways of a site of 70, and all but four other members. Returns the dead.
+fn crash_most_with_gateways(cluster: &mut Cluster, step: usize) -> Vec<usize> {
+    let mut dead = crash_most(cluster, 5, 4, step);
+    for gateway in [1, 3] {
+        cluster.crash(gateway);
+        dead.push(gateway);
+    }
+    dead
+}
+
+/// The survivors become the bridges. Their vote lists are soon full, so they write nothing that
+/// would correct a false verdict.
+#[test]
+#[ignore = "long"]
+fn the_survivors_that_replace_their_dead_gateways_are_up() {
+    assert_all([1, 2, 15], |step| {
+        let run = || {
+            let mut cluster = form(Routes::Open, 70, &GATEWAYS);
+            let dead = crash_most_with_gateways(&mut cluster, step);
+            cluster.pass(45 * SECOND);
+            for viewer in [0, 2, 4] {
+                check_view(&cluster, viewer, &dead)?;
+            }
+            Ok(())
+        };
+        each_draw(4, run).collect()
+    });
+}
+
+/// Behind a firewall, no route to the survivors is left.
+#[test]
+#[ignore = "long"]
+fn the_survivors_behind_dead_gateways_are_down_until_a_gateway_returns() {
+    assert_all([1, 15], |step| {
+        let mut cluster = form(Routes::Firewall, 70, &GATEWAYS);
+        let mut dead = crash_most_with_gateways(&mut cluster, step);
+        cluster.pass(45 * SECOND);
+        let mut site = Vec::from_iter(5..73);
+        site.extend([1, 3]);
+        for viewer in [0, 2, 4] {
+            check_view(&cluster, viewer, &site)?;
+        }
+        cluster.start(1);
+        dead.retain(|it| *it != 1);
+        cluster.pass(45 * SECOND);
+        check_view(&cluster, 4, &dead)
     });
 }
 
@@ -348,9 +409,7 @@ fn a_site_is_up_again_after_its_gateways_have_lost_their_local_links() {
         crash_in_turn(&mut cluster, &dead);
         cluster.cut_off(0..5);
         cluster.pass(MINUTE);
-        cluster.heal();
-        cluster.pass(30 * SECOND);
-        check_view(&cluster, 4, &dead)?;
+        heal_and_check(&mut cluster, &dead)?;
         check_view(&cluster, 0, &dead)
     });
 }

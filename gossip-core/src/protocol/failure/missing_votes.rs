@@ -7,6 +7,7 @@
 
 use alloc::vec::Vec;
 
+use super::machine::MAX_OBSERVED;
 use super::verdict::Evidence;
 use super::votes::has_votes;
 use crate::base::compact;
@@ -16,10 +17,8 @@ use crate::model::member_log::attribute::{VOTES, decode_votes};
 use crate::model::membership::Record;
 use crate::model::membership::ring::MAX_NEARBY_DOWN;
 
-/// The number of votes from which a live member may be too busy to observe a further down one. It
-/// observes at most 32 members, of which up to 16 are neighbours, and sets aside a slot for each
-/// nearby down member, even one that it observes already.
-const BUSY_VOTES: usize = 8;
+/// The maximum number of a bridge's observation slots that are assumed to hold neighbours.
+const MAX_BRIDGE_NEIGHBOURS: usize = 16;
 
 /// The number of omitted votes from which a member counts as dead without a probe. With one, a
 /// single mistake would spread around the ring, since no member votes against a live neighbour.
@@ -80,7 +79,7 @@ impl Evidence<'_> {
                 let is_dead = self.has_saturated_voter(id, time)
                     || (may_be_dead && self.has_cast_all_votes(id));
                 if !is_dead {
-                    // A survivor ends the series. A member that is only too busy to tell does not.
+                    // A survivor ends the series. A member that may lack capacity does not.
                     nearby.retain_mut(|(_, observers)| {
                         *observers = observers.saturating_add(1);
                         may_be_dead && *observers < self.neighbours.div_euclid(2)
@@ -163,18 +162,20 @@ impl Evidence<'_> {
         lost.iter().any(|other| !self.votes_against(id, *other))
     }
 
-    /// Whether the votes in this member's datacenter end before the dead do: next to a member with a
+    /// Whether the votes in this member's datacenter end before the dead do: near a member with a
     /// vote against it is one without, which does not vote against it either.
     ///
     /// This depends on votes alone. Otherwise, live members that were marked down during an outage
     /// would keep each other down.
     fn has_unvoted_deaths(&self, id: NodeId) -> bool {
         let ring = self.table.local_ring(id);
+        // The adjacent members are not enough: they may have voted before they died themselves.
+        let observers = self.neighbours.min(self.table.min_neighbours().into());
         for dead in self.votes.subjects() {
             if !self.table.share_datacenter(dead, id) || !self.has_vote_from_there(dead, self.now) {
                 continue;
             }
-            for next in ring.around(dead, 2, ring.down()) {
+            for next in ring.around(dead, observers, ring.down()) {
                 let is_unvoted = !self.has_vote_from_there(next, self.now);
                 if is_unvoted && self.has_cast_all_votes(next) && !self.votes_against(next, dead) {
                     return true;
@@ -184,7 +185,7 @@ impl Evidence<'_> {
         false
     }
 
-    /// Whether a member has fewer than `BUSY_VOTES` votes, and has written nothing for
+    /// Whether a member has capacity for more votes, and has written nothing for
     /// `FIRST_VOTE_INTERVALS`.
     fn has_cast_all_votes(&self, id: NodeId) -> bool {
         let Some(record) = self.table.get(id) else {
@@ -196,7 +197,20 @@ impl Evidence<'_> {
         let last_write = UnixTime::from_millis(start.saturating_add(age));
         let is_quiet = self.settling.has_passed_since(last_write);
         let votes = decode_votes(log.get(VOTES).unwrap_or_default()).count();
-        is_quiet && votes < BUSY_VOTES && !self.votes.is_full(id)
+        is_quiet && votes < self.assured_votes(record) && !self.votes.is_full(id)
+    }
+
+    /// Returns the number of votes that a live member casts before it may omit one (rule D1a).
+    ///
+    /// Its neighbours take some of its observation slots. A down member can take two of the rest,
+    /// because a slot is reserved for each nearby one, even if it is observed already.
+    fn assured_votes(&self, member: &Record) -> usize {
+        let mut neighbours = usize::from(member.neighbours());
+        if self.table.is_bridge(member.id()) {
+            // It also has neighbours on the bridge ring.
+            neighbours = neighbours.saturating_mul(2).min(MAX_BRIDGE_NEIGHBOURS);
+        }
+        MAX_OBSERVED.saturating_sub(neighbours).div_euclid(2)
     }
 
     /// Whether `voter` publishes a vote against `subject`, even a void one.
