@@ -22,6 +22,7 @@ mod broadcast_ends;
 mod builds;
 mod clocks;
 mod cluster_start;
+#[cfg(feature = "service")]
 mod cluster_waits;
 mod completeness;
 mod coordinates;
