@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use conformance::sim::network::Delay;
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND};
-use gossip_core::{Command, Event, Readiness};
+use gossip_core::{Event, Readiness};
 
 /// The wait for a running cluster, with the default settings.
 const WAIT: Duration = Duration::from_millis(6500);
@@ -119,64 +119,6 @@ fn a_call_that_arrives_just_in_time_over_a_long_link_ends_the_wait() {
     cluster.resume(1);
     cluster.until(20 * SECOND, are_ready(&[0]));
     assert_eq!(cluster.read(0, "limit"), ["500"]);
-}
-
-/// A formed cluster in which no node lists one of the first `seedless` nodes, and those list none.
-fn joined_by_command(nodes: usize, seedless: usize) -> Cluster {
-    let options = Cluster::of(nodes).seeds([seedless]);
-    let options = options.each(move |number, config| {
-        if number < seedless {
-            config.seeds.clear();
-        }
-    });
-    let mut cluster = options.start();
-    for number in 0..seedless {
-        // In the simulator, a first start is like one on a port that the system has picked.
-        cluster.restart(number);
-        let seeds = cluster.node(seedless).seeds().to_vec();
-        cluster.command(number, Command::SetSeeds { seeds });
-    }
-    cluster.until(MINUTE, Cluster::is_converged);
-    cluster.put(seedless, "limit", "500");
-    cluster.pass(15 * SECOND);
-    cluster
-}
-
-#[test]
-fn members_call_a_node_without_seeds_although_none_lists_it() {
-    let mut cluster = joined_by_command(30, 2);
-    for outage in [SECOND, 20 * SECOND, 5 * MINUTE] {
-        cluster.leave(0);
-        cluster.pass(2 * SECOND);
-        cluster.crash(0);
-        cluster.crash(1);
-        cluster.pass(outage);
-        cluster.start(0);
-        cluster.start(1);
-        for number in [0, 1] {
-            cluster.until(20 * SECOND, are_ready(&[number]));
-            assert_eq!(cluster.read(number, "limit"), ["500"], "{outage:?}");
-        }
-        cluster.pass(15 * SECOND);
-    }
-}
-
-#[test]
-fn departed_nodes_without_seeds_cost_a_few_calls_per_interval() {
-    let exchanges_per_interval = |seedless| {
-        let mut cluster = joined_by_command(30, seedless);
-        (0..20).for_each(|number| cluster.leave(number));
-        cluster.pass(MINUTE);
-        let exchanges = |cluster: &Cluster| -> u64 {
-            let members = (20..30).map(|it| cluster.node(it));
-            members.map(|it| it.metrics().exchanges).sum()
-        };
-        let before = exchanges(&cluster);
-        cluster.pass(100 * SECOND);
-        (exchanges(&cluster) - before) / 100
-    };
-    let (few, many) = (exchanges_per_interval(1), exchanges_per_interval(20));
-    assert!(many <= few + 12, "{few} -> {many}");
 }
 
 #[test]

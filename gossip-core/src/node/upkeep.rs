@@ -169,7 +169,12 @@ impl Node {
             let running = self.failure.attendance(members).estimate(listed);
             self.absent_seeds
                 .on_round(env, members, node, running, is_own);
-            self.absent_seeds.call(env, members, effects);
+            // A lone node has contacted all of its seeds already.
+            if members.table.live_len() > 1 {
+                for seed in self.absent_seeds.addresses() {
+                    effects.begin_exchange(env, *seed);
+                }
+            }
         }
         for at in removed_addresses {
             self.removal.contact_removed(env, members, effects, at);

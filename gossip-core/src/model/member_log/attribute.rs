@@ -52,9 +52,6 @@ pub(crate) const CHANNEL_MARKER: &[u8] = &[14];
 /// The dot of a write of a shared key, followed by its holder unless that is this member.
 pub(crate) const MAP_WITNESS: &[u8] = &[17];
 
-/// Marks a member that has started without seeds. After a restart, only a call leads it back.
-pub(crate) const SEEDLESS: &[u8] = &[18];
-
 /// The key as text, or `None` if it is not an application key.
 pub(crate) fn user_key(key: &[u8]) -> Option<&str> {
     core::str::from_utf8(key)

@@ -3,25 +3,16 @@
 //! Such a seed may have restarted without its data, and then starts a new cluster unless a member
 //! calls it in time (rule N3c). The members take turns, so that a seed which is gone for good costs
 //! a few calls per interval in a cluster of any size. The same turns serve for the lookups of names.
-//!
-//! A member that has no seeds counts as a seed of its whole datacenter, since few may list it.
 
 use alloc::vec::Vec;
-use core::cmp::Reverse;
 use core::net::SocketAddr;
 
 use super::round::NodeFacts;
 use crate::base::time::nanos;
-use crate::context::{Effects, Env, Members};
-use crate::model::member_log::attribute::SEEDLESS;
-use crate::model::membership::{MemberState, Record};
-use crate::protocol::removal::may_return;
+use crate::context::{Env, Members};
 
 /// How many members of a datacenter look for the absent seeds in each round, on average.
 const CALLERS: u64 = 3;
-
-/// How many of the departed members without seeds are called. Others have probably been replaced.
-const MAX_CALLED_SEEDLESS: usize = 4;
 
 /// The seeds that this node looks for in the current round.
 #[derive(Debug, Default)]
@@ -59,41 +50,6 @@ impl AbsentSeeds {
         }
     }
 
-    /// Calls the absent seeds, and the members without seeds that have departed last. O(members) if
-    /// it is this node's turn.
-    pub(crate) fn call(&self, env: &Env, members: &Members, effects: &mut Effects) {
-        // A lone node has contacted all of its seeds already.
-        if members.table.live_len() > 1 {
-            for seed in &self.addresses {
-                effects.begin_exchange(env, *seed);
-            }
-        }
-        if !self.is_own_turn || members.table.are_all_live() {
-            return;
-        }
-        let mut latest = None;
-        for _ in 0..MAX_CALLED_SEEDLESS {
-            let departed = members
-                .table
-                .iter()
-                .filter(|it| is_awaited(env, members, it));
-            let departures = departed.map(|it| Reverse((it.since(), it.id())));
-            latest = departures
-                .filter(|it| latest.is_none_or(|last| *it > last))
-                .min();
-            let Some(Reverse((_, id))) = latest else {
-                return;
-            };
-            if let Some(address) = members.table.get(id).and_then(Record::address)
-                && !env.config.seeds.contains(&address)
-                && !members.table.has_live_member_at(address)
-                && may_return(env, members, effects, id)
-            {
-                effects.begin_exchange(env, address);
-            }
-        }
-    }
-
     pub(crate) const fn is_own_turn(&self) -> bool {
         self.is_own_turn
     }
@@ -102,13 +58,6 @@ impl AbsentSeeds {
     pub(crate) fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
-}
-
-/// Whether a member of this datacenter has departed, and cannot find its way back by itself.
-fn is_awaited(env: &Env, members: &Members, record: &Record) -> bool {
-    matches!(record.state(), MemberState::Down | MemberState::Left)
-        && members.table.share_datacenter(record.id(), env.own_id)
-        && record.log().get(SEEDLESS).is_some()
 }
 
 fn has_turn(env: &Env, members: &Members, running: u64) -> bool {

@@ -17,7 +17,7 @@ use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime, part};
 use crate::context::{Effects, Env, Members, Timer, count};
 use crate::model::member_log::attribute::{
-    Declared, PublishedVote, SEEDLESS, STATUS, encode_draining, encode_up,
+    Declared, PublishedVote, STATUS, encode_draining, encode_up,
 };
 use crate::model::member_log::log::Log;
 use crate::model::membership::{MemberState, Record};
@@ -54,7 +54,6 @@ impl Local {
         debug_assert_eq!(self.standing, Standing::Joining);
         if env.config.seeds.is_empty() && !env.config.seeds_to_come {
             self.joining.cause = JoinCause::NoSeeds;
-            self.joining.is_seedless = true;
         }
         self.restart_join_timeouts(env, effects);
         if env.config.bootstrap {
@@ -148,7 +147,6 @@ impl Local {
         effects: &mut Effects,
     ) {
         if self.joining.cause == JoinCause::NoSeeds {
-            self.joining.is_seedless = false;
             self.skip_start_wait();
             self.announce(env, members, clocks, effects);
         }
@@ -316,9 +314,6 @@ impl Local {
         self.joining.is_joined_pending = true;
         self.up_since = time_of_coming_up(env, members, clocks);
         effects.timers.set(Timer::Announce, None);
-        if self.joining.is_seedless {
-            effects.publish(env, members, SEEDLESS, Some(&[1]));
-        }
         self.declare(env, members, effects);
     }
 

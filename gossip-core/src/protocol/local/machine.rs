@@ -148,8 +148,6 @@ pub(super) struct Joining {
     pub(super) has_timed_out_alone: bool,
     /// Whether the application has declared the node synced, so that it needs no peer.
     pub(super) is_forced: bool,
-    /// Whether the node would wait for a call after a restart, because it has no seeds.
-    pub(super) is_seedless: bool,
     pub(super) search: Search,
 }
 
@@ -163,7 +161,6 @@ impl Default for Joining {
             is_joined_pending: false,
             has_timed_out_alone: false,
             is_forced: false,
-            is_seedless: false,
             search: Search::default(),
         }
     }
