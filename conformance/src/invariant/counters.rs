@@ -17,8 +17,6 @@ pub(crate) const COUNTER_PREFIX: &str = "counted/";
 struct Counter {
     /// The sum of the accepted increments.
     added: i64,
-    /// Whether an increment was made beside an older release, so that no delete is exact.
-    is_inexact: bool,
     /// The dot of each delete, and the total that its node read before.
     deletes: Vec<((Origin, u64), i64)>,
 }
@@ -56,10 +54,7 @@ impl Counters {
         let (Counting::Add(key, _) | Counting::Delete(key, _)) = &counting;
         let counter = self.0.entry(key.clone()).or_default();
         match &counting {
-            Counting::Add(_, by) => {
-                counter.added |= by;
-                counter.is_inexact |= node.counter_receipts(key).is_empty();
-            }
+            Counting::Add(_, by) => counter.added |= by,
             Counting::Delete(_, 0) => {}
             Counting::Delete(_, seen) => {
                 let own = node.map().own();
@@ -81,7 +76,7 @@ impl Counters {
             let (key, value) = (key.to_string(), total.to_string().into_bytes());
             if total & !counter.added != 0 {
                 Some(MapViolation::NeverWritten { key, value }.into())
-            } else if !counter.is_inexact && undone.any(|(dot, _)| holds_reset(*dot)) {
+            } else if undone.any(|(dot, _)| holds_reset(*dot)) {
                 Some(MapViolation::Resurrected { key, value }.into())
             } else {
                 None

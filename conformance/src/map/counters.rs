@@ -177,7 +177,6 @@ impl Schedule<'_> {
             return;
         }
         let seen = vector(&replica.map);
-        replica.use_receipts(true);
         let dot = replica.replace_counter(world.time, &self.key, start, &mut world.truth);
         self.oracle.deletes.push((dot, seen));
         self.oracle.increments.extend(start.map(|by| (dot, by)));
@@ -253,7 +252,6 @@ impl Schedule<'_> {
         let world = &mut *self.world;
         let by = world.rng.random_range(1..1000);
         let replica = &mut world.replicas[at];
-        replica.use_receipts(true);
         let dot = replica.add(world.time, &self.key, by, &mut world.truth);
         self.oracle
             .increments

@@ -117,7 +117,6 @@ impl Schedule<'_> {
         // Two branches that make the same write at the same time have made it once.
         world.values += 1;
         let by = world.values.cast_signed();
-        world.replicas[at].use_receipts(true);
         world.replicas[at].add(time, key, by, &mut world.truth);
         *total += by;
     }

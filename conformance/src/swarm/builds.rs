@@ -8,7 +8,7 @@ use super::episode::What;
 use super::hosts::HostSettings;
 use super::random::choose;
 use super::trial::Trial;
-use crate::sim::{Seeds, TrialStream, chance, pick};
+use crate::sim::{Seeds, TrialStream, chance};
 
 /// One capability of each optional feature.
 const FEATURES: [Capability; 4] = [
@@ -34,12 +34,6 @@ pub(super) fn draw(trial: &Trial, hosts: &mut [HostSettings]) {
             own.omitted
                 .extend(FEATURES.into_iter().filter(|_| chance(rng, share)));
         }
-    }
-    // One host advertises the previous release, which closes the gate of rule M29f while it is known.
-    if chance(rng, 0.15)
-        && let Some(own) = hosts.get_mut(pick(rng, trial.hosts))
-    {
-        own.omitted.push(Capability::ExpiringCounters);
     }
 }
 

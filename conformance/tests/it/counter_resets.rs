@@ -3,7 +3,7 @@
 use conformance::sim::Durability;
 use conformance::sim::network::Delay;
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, key, value};
-use gossip_core::{AtomicBatch, Capability, Command, CommandError, Event, Policy};
+use gossip_core::{AtomicBatch, Command, CommandError, Event, Policy};
 
 fn add(cluster: &mut Cluster, number: usize, by: i64) {
     let key = key("hits");
@@ -147,36 +147,6 @@ fn a_later_increment_does_not_hide_a_plain_put_or_show_the_deleted_total() {
 }
 
 #[test]
-fn resets_are_renewed_after_a_time_with_a_member_of_the_last_release() {
-    let resets = |cluster: &Cluster| {
-        let held = cluster.node(1).map().held();
-        held.filter(|(_, write)| write.is_reset()).count()
-    };
-    let mut cluster = with_racing_increment();
-    cluster.delete(0, "hits");
-    assert_eq!(totals(&mut cluster), [Some(1); 3]);
-    cluster.restart_without(1, &[Capability::ExpiringCounters]);
-    cluster.pass(5 * SECOND);
-    assert_eq!(resets(&cluster), 1);
-    cluster.restart_without(1, &[]);
-    assert_eq!(totals(&mut cluster), [Some(1); 3]);
-    assert!((2..=3).contains(&resets(&cluster)));
-}
-
-#[test]
-fn restarts_renew_a_reset_once_in_case_they_have_ended_an_upgrade() {
-    let mut cluster = with_racing_increment();
-    cluster.delete(0, "hits");
-    totals(&mut cluster);
-    for _ in 0..4 {
-        cluster.restart(1);
-        assert_eq!(totals(&mut cluster), [Some(1); 3]);
-        let held = cluster.node(0).map().held();
-        assert_eq!(held.filter(|(_, write)| write.is_reset()).count(), 2);
-    }
-}
-
-#[test]
 fn a_second_delete_is_exact_although_the_writer_has_only_seen_the_first() {
     let mut cluster = with_racing_increment();
     cluster.delete(0, "hits");
@@ -270,31 +240,6 @@ fn a_delete_of_an_expiring_counter_is_exact_too() {
     assert_eq!(totals(&mut cluster), [Some(1); 3]);
     cluster.pass(MINUTE);
     assert_eq!(totals(&mut cluster), [None; 3]);
-}
-
-#[test]
-fn no_receipt_or_ttl_is_written_until_the_last_member_is_upgraded() {
-    let mut cluster = Cluster::of(3).form();
-    cluster.restart_without(2, &[Capability::ExpiringCounters]);
-    cluster.pass(2 * SECOND);
-    let refused = add_for_a_minute(&mut cluster, 0, 1).unwrap_err();
-    assert!(
-        refused
-            .to_string()
-            .starts_with("member n2 does not support")
-    );
-    add(&mut cluster, 0, 1);
-    cluster.pass(SECOND);
-    assert!(cluster.node(1).counter_receipts(&key("hits")).is_empty());
-    let has_context = |(_, write): (_, gossip_core::replica::Write<'_>)| !write.context.is_empty();
-    assert!(!cluster.node(1).map().held().any(has_context));
-    cluster.delete(1, "hits");
-    assert!(!cluster.node(1).map().held().any(|(_, it)| it.is_reset()));
-
-    cluster.restart_without(2, &[]);
-    cluster.pass(2 * SECOND);
-    add_for_a_minute(&mut cluster, 0, 5).unwrap();
-    assert_eq!(totals(&mut cluster), [Some(5); 3]);
 }
 
 #[test]

@@ -48,16 +48,14 @@ impl Node {
     #[doc(hidden)]
     #[must_use]
     pub fn counter_receipts(&self, key: &Key) -> alloc::vec::Vec<u8> {
-        self.shared_map
-            .counter_receipts(&self.env, &self.members, key)
+        self.shared_map.map().export_receipts(key)
     }
 
     /// Whether [`Command::ImportReceipts`] would write anything.
     #[doc(hidden)]
     #[must_use]
     pub fn lacks_counter_receipts(&self, key: &Key, receipts: &[u8]) -> bool {
-        self.shared_map
-            .lacks_receipts(&self.env, &self.members, key, receipts)
+        self.shared_map.map().lacks_receipts(key, receipts)
     }
 
     /// Whether these bytes can be a result of [`Node::counter_receipts`].

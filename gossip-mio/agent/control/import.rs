@@ -201,11 +201,7 @@ impl Control {
             return Ok(());
         }
         // A total that had to be put becomes a counter with the first addition.
-        match self.handle.command(Command::Add { key, by: 0 }) {
-            // It stays a start value with its TTL until the cluster is upgraded.
-            Err(CommandError::MissingCapability { .. }) => Ok(()),
-            result => result,
-        }
+        self.handle.command(Command::Add { key, by: 0 })
     }
 
     /// The command that writes a record, or `None` if the record has expired.

@@ -1,24 +1,12 @@
 //! What a replica does with a counter.
 
-use core::time::Duration;
-
-use gossip_core::replica::{FoldRules, Increment, Origin, OwnLog, Put, ReceiptLimits, Writer};
+use gossip_core::replica::{FoldRules, Increment, Origin, OwnLog, Put, Writer};
 use gossip_core::{Key, Policy};
 
 use super::Replica;
 use crate::map::truth::{Dot, Ledger};
 
 impl Replica {
-    /// Sets whether its next writes of counters have bases and receipts.
-    pub(in crate::map) const fn use_receipts(&mut self, is_allowed: bool) {
-        let limits = ReceiptLimits {
-            max_age: Duration::from_secs(24 * 3600),
-            max_count: 1024,
-        };
-        self.map
-            .set_receipt_limits(if is_allowed { Some(limits) } else { None });
-    }
-
     /// Adds to a counter. Returns the dot of the new subtotal, unless the increment is refused.
     pub(in crate::map) fn add(
         &mut self,

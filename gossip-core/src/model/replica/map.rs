@@ -49,8 +49,7 @@ pub struct Map {
     pub(super) retiring: Option<RetiringLog>,
     pub(super) history: History,
     pub(super) unpushed: Unpushed,
-    /// `None` while subtotals get no base, and deletes no receipts.
-    pub(super) receipt_limits: Option<ReceiptLimits>,
+    pub(super) receipt_limits: ReceiptLimits,
 
     // Deltas.
     pub(super) apply_order: ApplyOrder,
@@ -97,7 +96,7 @@ impl Map {
             retiring: None,
             history: History::default(),
             unpushed: Unpushed::default(),
-            receipt_limits: None,
+            receipt_limits: ReceiptLimits::UNLIMITED,
             apply_order: ApplyOrder::new(),
             journal: Journal::default(),
             died: RecentDeaths::default(),

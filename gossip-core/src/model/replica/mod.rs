@@ -104,7 +104,6 @@ pub use counter::marks::ReceiptLimits;
 #[cfg(feature = "map")]
 pub(crate) use counter::pass::is_large_group;
 pub use counter::pass::{FoldPass, FoldPermit, FoldRules, Writer};
-pub(crate) use counter::reminders::RenewalPass;
 pub(crate) use counter::resets::are_receipts;
 #[cfg(feature = "map")]
 pub(crate) use delta::abridged::{AbridgedMark, VectorScope};

@@ -4,7 +4,6 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::counter_gate::receipt_limits;
 use super::limits::{check_write_size, max_map};
 use super::machine::SharedMap;
 use super::reclaim::upkeep::keep_own_log_open;
@@ -235,7 +234,7 @@ impl SharedMap {
             Command::Add { key, by } | Command::AddWithTtl { key, by, .. } => {
                 let ttl = command.counter_ttl();
                 // The command itself reports why it is refused.
-                let Ok(planned) = self.plan_addition(members, stamp, key, (*by, ttl)) else {
+                let Ok(planned) = self.plan_addition(stamp, key, (*by, ttl)) else {
                     return Ok(());
                 };
                 addition = planned;
@@ -323,7 +322,6 @@ impl SharedMap {
         if let Some(ahead) = clocks.next_stamp_excess(env, members, effects) {
             return Err(CommandError::ClockAhead { ahead });
         }
-        self.map.set_receipt_limits(receipt_limits(env, members));
         let puts = writes
             .iter()
             .filter(|it| !matches!(it.others, Siblings::Keep(_)));

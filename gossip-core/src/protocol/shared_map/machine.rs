@@ -7,7 +7,6 @@ use core::time::Duration;
 
 use super::confirm::hand_over::MapHandOver;
 use super::confirm::replication_waits::ReplicationWaits;
-use super::counter_gate::AfterUpgrade;
 use super::first_sync::peers::is_live;
 use super::first_sync::progress::FirstSync;
 use super::lag::Lag;
@@ -38,7 +37,7 @@ use crate::context::{Effects, Env, Members};
 use crate::model::membership::change::MemberChange;
 #[cfg(feature = "store")]
 use crate::model::replica::StoredReplica;
-use crate::model::replica::{Map, OwnLog, OwnState, Run, SectionWatches};
+use crate::model::replica::{Map, OwnLog, OwnState, ReceiptLimits, Run, SectionWatches};
 use crate::protocol::clock_skew::ClockSkew;
 
 /// A node's shared map component. See the [module](super).
@@ -59,7 +58,6 @@ pub(crate) struct SharedMap {
     /// The count of writes that were left out of the pushes, as of the last offer.
     pub(super) offered_skips: u64,
     upkeep: Upkeep,
-    after_upgrade: AfterUpgrade,
     folding: Folding,
     pub(super) reclaim: Reclaim,
     pub(super) first_sync: FirstSync,
@@ -78,8 +76,13 @@ pub(crate) struct SharedMap {
 impl SharedMap {
     pub(crate) fn new(id: NodeId, generation: Generation, config: &Config) -> Self {
         let own = Origin { id, generation };
+        let mut map = Map::new(own, &config.cluster, usize::from(config.event_queue));
+        map.set_receipt_limits(ReceiptLimits {
+            max_age: config.gc_grace,
+            max_count: usize::try_from(config.max_tombstones).unwrap_or(usize::MAX),
+        });
         Self {
-            map: Map::new(own, &config.cluster, usize::from(config.event_queue)).with_history(),
+            map: map.with_history(),
             own_state: OwnState::default(),
             orphans: Orphans::default(),
             sending: Sending::default(),
@@ -93,7 +96,6 @@ impl SharedMap {
             offers: Offers::default(),
             offered_skips: 0,
             upkeep: Upkeep::default(),
-            after_upgrade: AfterUpgrade::default(),
             folding: Folding::default(),
             reclaim: Reclaim::default(),
             first_sync: FirstSync::default(),
@@ -235,10 +237,6 @@ impl SharedMap {
         {
             let now = clocks.cluster_time(env, members);
             self.folding.on_round(now, env, members, effects, &self.map);
-        }
-        if self.map.has_had_counters() && !self.map.is_busy() {
-            self.after_upgrade
-                .on_round(env, members, effects, &mut self.map);
         }
         if self.map.logs() > 0 && !self.map.is_busy() {
             self.upkeep

@@ -43,7 +43,6 @@
 
 mod commands;
 mod confirm;
-mod counter_gate;
 mod counters;
 mod dispatch;
 pub(crate) mod encoding;

@@ -27,8 +27,6 @@ pub enum AddError {
     NoCounter,
     /// The increment has a TTL, but a part of the counter has none.
     NeverExpires,
-    /// The subtotal would expire, which needs [receipt limits](Map::set_receipt_limits).
-    CannotExpire,
 }
 
 /// The write that an increment results in.
@@ -100,11 +98,7 @@ impl Map {
             }
         });
         let mut dots = first.map(|it| self.context_beside(it)).unwrap_or_default();
-        if self.receipt_limits.is_some() {
-            dots.push(start.base.to_base_mark(self.own));
-        } else if start.expiry.is_some() {
-            return Err(AddError::CannotExpire);
-        }
+        dots.push(start.base.to_base_mark(self.own));
         Ok(Addition {
             increment,
             position: (stamp, self.own, version),

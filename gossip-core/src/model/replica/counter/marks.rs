@@ -35,6 +35,13 @@ pub struct ReceiptLimits {
     pub max_count: usize,
 }
 
+impl ReceiptLimits {
+    pub(in crate::model::replica) const UNLIMITED: Self = Self {
+        max_age: Duration::MAX,
+        max_count: usize::MAX,
+    };
+}
+
 /// A writer's running sum for a counter, as of one of its versions. Sums wrap around.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::model::replica) struct Progress {

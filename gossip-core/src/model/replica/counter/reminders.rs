@@ -8,8 +8,6 @@ use super::marks::{HOUR_MS, Remainder, receipts_in};
 use super::resets::Receipts;
 use crate::base::hlc::Stamp;
 use crate::base::origin::Origin;
-use crate::base::time::UnixTime;
-use crate::model::replica::gc::tombstones::Tombstone;
 use crate::model::replica::map::Map;
 use crate::model::replica::storage::slab::WriteSlot;
 use crate::model::replica::write::{DotList, Replaces, Write};
@@ -31,22 +29,6 @@ struct Renewal {
     deleted: DotList,
     /// The receipts that leave a part of a subtotal.
     receipts: Receipts,
-}
-
-/// A pass that renews the resets up to some time, as if they were due.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct RenewalPass {
-    until: UnixTime,
-    last: Option<Tombstone>,
-    skips_reminders: bool,
-}
-
-impl RenewalPass {
-    /// The same pass for deletes only. However often that is repeated, it renews each once.
-    pub(crate) const fn without_reminders(mut self) -> Self {
-        self.skips_reminders = true;
-        self
-    }
 }
 
 impl Map {
@@ -117,32 +99,5 @@ impl Map {
         self.writes_of(first).filter_map(|(origin, write)| {
             matches!(receipts.remainder(origin, &write), Remainder::After(..)).then_some(origin)
         })
-    }
-
-    /// Begins a pass over the resets that exist now.
-    pub(crate) const fn begin_renewals(&self) -> RenewalPass {
-        RenewalPass {
-            until: self.wall,
-            last: None,
-            skips_reminders: false,
-        }
-    }
-
-    /// Does one step of a pass. Returns whether work is left.
-    pub(crate) fn continue_renewals(&mut self, pass: &mut RenewalPass) -> bool {
-        for _ in 0..self.writes_per_step() {
-            let tombstones = self.garbage.tombstones();
-            let Some(next) = tombstones.next_delete(pass.last, pass.until.as_millis()) else {
-                return false;
-            };
-            let held = self.writes.get(next.slot());
-            let is_reminder = held.is_some_and(|it| it.write().replaces == Replaces::Context);
-            let is_skipped = pass.skips_reminders && is_reminder;
-            if !is_skipped && !self.renew_receipts(next.slot(), Collection::Due) {
-                break;
-            }
-            pass.last = Some(next);
-        }
-        true
     }
 }

@@ -10,7 +10,6 @@
 
 use alloc::vec::Vec;
 use core::cmp::Reverse;
-use core::time::Duration;
 
 use super::fold::{Fingerprint, Fold, fingerprint};
 use super::marks::{
@@ -77,9 +76,8 @@ impl Receipts {
 }
 
 impl Map {
-    /// Sets whether local writes of counters have bases and receipts. With `None`, a delete that is
-    /// concurrent with an increment is undone for that writer, and no counter can expire.
-    pub const fn set_receipt_limits(&mut self, limits: Option<ReceiptLimits>) {
+    /// Sets which receipts a delete inherits. By default it inherits all.
+    pub const fn set_receipt_limits(&mut self, limits: ReceiptLimits) {
         self.receipt_limits = limits;
     }
 
@@ -140,13 +138,15 @@ impl Map {
         stamp: Stamp,
         first: WriteSlot,
     ) -> Option<u64> {
-        let limits = self.receipt_limits.filter(|_| self.has_had_merge_writes)?;
+        if !self.has_had_merge_writes {
+            return None;
+        }
         let mut writes = self.writes_of(first);
         if !writes.any(|(origin, write)| self.needs_receipt(origin, &write)) {
             return None;
         }
         drop(writes);
-        let receipts = self.observed(first, hour_of(stamp.time()), limits);
+        let receipts = self.observed(first, hour_of(stamp.time()), self.receipt_limits);
         let mut dots = self.context_of(first, Replaces::Own, |_, _| true);
         dots.extend(receipts.marks());
         let key = self.writes.get(first)?.key().to_vec();
@@ -181,11 +181,13 @@ impl Map {
 
     /// The receipts that a delete of a counter would have, for an export. Empty if there are none.
     #[must_use]
-    pub(crate) fn export_receipts(&self, key: &Key, limits: ReceiptLimits) -> Vec<u8> {
+    pub(crate) fn export_receipts(&self, key: &Key) -> Vec<u8> {
         let Some(first) = self.first_of(key.as_str().as_bytes()) else {
             return Vec::new();
         };
-        let observed = self.observed(first, hour_of(self.wall), limits).0;
+        let observed = self
+            .observed(first, hour_of(self.wall), self.receipt_limits)
+            .0;
         // Without the time, exports of the same map are equal.
         let marks = (observed.into_iter()).map(|it| DeleteReceipt { hour: 0, ..it }.to_mark());
         CausalContext::encode(&marks.collect::<Vec<_>>())
@@ -194,12 +196,9 @@ impl Map {
     /// Whether an export has seen increments of a counter that this replica has not.
     #[must_use]
     pub(crate) fn lacks_receipts(&self, key: &Key, exported: &[u8]) -> bool {
-        let unlimited = ReceiptLimits {
-            max_age: Duration::MAX,
-            max_count: usize::MAX,
-        };
         let first = self.first_of(key.as_str().as_bytes());
-        let known = first.map(|first| self.observed(first, hour_of(self.wall), unlimited));
+        let known =
+            first.map(|first| self.observed(first, hour_of(self.wall), ReceiptLimits::UNLIMITED));
         let known = known.unwrap_or_default();
         receipts_in(exported).any(|it| !known.includes(&it))
     }
@@ -212,7 +211,6 @@ impl Map {
         key: &Key,
         exported: &[u8],
     ) -> Option<u64> {
-        self.receipt_limits?;
         if !self.lacks_receipts(key, exported) {
             return None;
         }

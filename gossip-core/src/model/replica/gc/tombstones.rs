@@ -2,7 +2,7 @@
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use core::ops::{Bound, RangeInclusive};
+use core::ops::RangeInclusive;
 
 use smallvec::SmallVec;
 
@@ -26,7 +26,7 @@ impl Kind {
 
 /// The entry of a delete or an erased value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Tombstone {
+struct Tombstone {
     /// The Unix millisecond at which the grace period starts.
     since: u64,
     /// A hash of the log and the stamp, which makes the deletes of an atomic batch adjacent. A
@@ -44,10 +44,6 @@ impl Tombstone {
         let log = held.log.wrapping_mul(0x9e37_79b9);
         let batch = u32::from_le_bytes([a, b, c, d]).wrapping_add(log);
         Some(Self { since, batch, slot })
-    }
-
-    pub(crate) const fn slot(self) -> WriteSlot {
-        self.slot
     }
 
     const fn is_same_batch(&self, other: &Self) -> bool {
@@ -107,13 +103,6 @@ impl Tombstones {
     pub(crate) fn due(&self, due: u64) -> impl Iterator<Item = WriteSlot> {
         let entries = self.oldest(Kind::Expiry, due);
         (entries.chain(self.oldest(Kind::Delete, due))).map(|it| it.slot)
-    }
-
-    /// The first delete after `last`, if it dates from `until` or earlier.
-    pub(crate) fn next_delete(&self, last: Option<Tombstone>, until: u64) -> Option<Tombstone> {
-        let start = last.map_or(Bound::Unbounded, Bound::Excluded);
-        let next = self.deletes.range((start, Bound::Unbounded)).next();
-        next.copied().filter(|it| it.since <= until)
     }
 
     fn oldest(&self, kind: Kind, due: u64) -> impl Iterator<Item = Tombstone> {
