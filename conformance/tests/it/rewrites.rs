@@ -61,6 +61,11 @@ fn add(map: &mut Map, name: &str, by: i64) {
 
 /// Merges a delta, but does not start the rewrite that it calls for.
 fn merge(to: &mut Map, from: &Map) -> OwnLog {
+    merge_within(None, to, from)
+}
+
+/// Like [`merge`], but the delta may end at a checkpoint after `step_bytes`.
+fn merge_within(step_bytes: Option<usize>, to: &mut Map, from: &Map) -> OwnLog {
     let (mut sender, mut receiver) = (DeltaSender::default(), DeltaReceiver::default());
     let (own, peer, mut buffer) = (to.own(), from.own(), [0; 8192]);
     let pull = receiver.pull(to, peer);
@@ -69,6 +74,9 @@ fn merge(to: &mut Map, from: &Map) -> OwnLog {
     let Some(session) = sender.on_pull(from, own, &pull, vector).serve else {
         return OwnLog::Sound;
     };
+    if let Some(step_bytes) = step_bytes {
+        sender.allow_step((own, session), step_bytes);
+    }
     let chunk = sender.write_chunk(from, (own, session), true, &mut buffer);
     let (head, pieces) = read_chunk(&buffer[..chunk.unwrap().0]).unwrap();
     let limits = ApplyLimits {
@@ -322,6 +330,39 @@ fn a_lost_rewrite_is_not_repeated_after_another_kill() {
     save(&mut killed, &mut store);
     converge(&mut restart(1, &store), &mut peer);
     assert_eq!(peer.count(b"count"), Some(5));
+}
+
+#[test]
+fn a_step_to_a_state_without_the_copies_does_not_repeat_a_lost_rewrite() {
+    for is_rewritten in [true, false] {
+        let (mut node, mut peer, mut store) = (start(1), start(2), Store::new());
+        put(&mut node, "value");
+        add(&mut node, "count", 5);
+        save(&mut node, &mut store);
+        age(&mut peer);
+        let mut sender = DeltaSender::default();
+        for number in 0..20 {
+            put(&mut peer, &format!("key/{number}"));
+            sender.checkpoint(&mut peer, 1, usize::MAX);
+        }
+        put(&mut peer, "last");
+        if is_rewritten {
+            let mut killed = restart(1, &store);
+            pull(&mut killed, &peer);
+            pull(&mut peer, &killed);
+        }
+        // It has started alone, so its initial sync is over and it accepts steps.
+        let mut node = restart(1, &store);
+        node.set_basis();
+        let log_state = merge_within(Some(1), &mut node, &peer);
+        assert!(node.siblings(b"last").is_empty(), "the delta is a step");
+        if log_state != OwnLog::Sound {
+            node.reopen(generation(), log_state);
+        }
+        converge(&mut node, &mut peer);
+        let read = (peer.siblings(b"value").len(), peer.count(b"count"));
+        assert_eq!(read, (1, Some(5)), "rewritten: {is_rewritten}");
+    }
 }
 
 #[test]

@@ -410,6 +410,11 @@ impl Map {
             if !merge.is_forgotten(origin) {
                 self.prune_log(origin);
             } else if origin == own || merge.rescues(origin, self.frontier(origin)) {
+                // A checkpoint may precede the copies of a rewrite that the store has lost, so an
+                // earlier log waits for a complete delta (rule M23a).
+                if origin != own && merge.end == ChunkEnd::Step {
+                    continue;
+                }
                 // One log moves at a time, the latest first. The others draw further deltas.
                 self.history.pending = Some((origin, Rewrite::Forgotten));
                 log_state = OwnLog::Pruned;
