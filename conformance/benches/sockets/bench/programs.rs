@@ -48,7 +48,7 @@ impl Programs {
     }
 
     pub(crate) fn current(scope: Scope) -> Outcome<Self> {
-        Self::build(Path::new(ROOT), &target_directory()?, &[], scope)
+        Self::build(Path::new(ROOT), &target_directory()?, scope)
     }
 
     /// Builds a commit, by default the last release, and also returns its short hash.
@@ -87,18 +87,13 @@ impl Programs {
             )?;
             fs::rename(tree, &source)?;
         }
-        let programs = Self::build(
-            &source,
-            &source.join("target"),
-            &["--cfg", "baseline"],
-            scope,
-        )?;
+        let programs = Self::build(&source, &source.join("target"), scope)?;
         Ok((commit, programs))
     }
 
     /// Builds the library with the agent's features, and links the node program to it. Calling
     /// `rustc` directly lets the baseline run the node program of the working tree.
-    fn build(source: &Path, target: &Path, flags: &[&str], scope: Scope) -> Outcome<Self> {
+    fn build(source: &Path, target: &Path, scope: Scope) -> Outcome<Self> {
         output(
             cargo()
                 .current_dir(source)
@@ -128,7 +123,6 @@ impl Programs {
                         "-Clto",
                         "-Ccodegen-units=1",
                     ])
-                    .args(flags)
                     .arg(format!("--extern=gossip_mio={}", library.display()))
                     .args(search_flags(&release)?)
                     .arg("-o")

@@ -10,10 +10,8 @@
 //!
 //! A node's options are `seed=ADDRESS`, `encrypt` and `store=FILE`.
 //!
-//! The benchmark also compiles this program against the baseline release, with `--cfg baseline`.
-//! It therefore uses only the standard library and the API that both have.
-
-#![allow(unexpected_cfgs, reason = "the benchmark sets `baseline`")]
+//! The benchmark also compiles this program against the baseline release. It therefore uses only
+//! the standard library and the API that both have.
 
 mod node;
 mod redis;

@@ -57,7 +57,7 @@ pub(crate) fn run(
             _ => return Err(format!("unknown option: {option}").into()),
         }
     }
-    let config = with_transport(config, transport)?;
+    config.transport = transport.parse()?;
     let (handle, events) = match store {
         Some(store) => restore(config, store)?,
         None => spawn(config)?,
@@ -98,20 +98,6 @@ pub(crate) fn run(
             _ => workload::run(&mut sink, command, numbers)?,
         })
     })
-}
-
-#[cfg(not(baseline))]
-fn with_transport(mut config: Config, transport: &str) -> Outcome<Config> {
-    config.transport = transport.parse()?;
-    Ok(config)
-}
-
-#[cfg(baseline)]
-fn with_transport(config: Config, transport: &str) -> Outcome<Config> {
-    match transport {
-        "udp" => Ok(config),
-        _ => Err("the baseline runs only over UDP".into()),
-    }
 }
 
 impl Sink for Handle {
