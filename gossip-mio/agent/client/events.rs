@@ -69,8 +69,7 @@ pub(super) fn follow(
 ) -> Result<(), Failure> {
     let mut target = format!("/v1/events?kind={}", encoded(&kinds.join(",")));
     if let Some(since) = span.since {
-        // An agent of 0.11.0 sends the gap marker of `since` only on request.
-        target += &format!("&since={}ms&marker", since.as_millis());
+        target += &format!("&since={}ms", since.as_millis());
     }
     let mut report = client.report();
     let link = client.link()?;
