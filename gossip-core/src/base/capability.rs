@@ -28,34 +28,33 @@ pub enum Capability {
     Map,
     /// The member receives broadcasts outside the member logs.
     BroadcastChannel,
-    /// The member runs release 0.10.0 or later. Nodes refuse to work with an older one.
+    /// The member runs release 0.12.0 or later. Nodes refuse to work with an older one.
     Protocol,
-    /// The member's counters can expire, and their deletes are exact. Release 0.11.0 lacks that. A
-    /// member without a map does not need it.
-    ExpiringCounters,
 }
 
-/// The protocol level of this release. Raise it with each change that a peer must know about. The
-/// releases without a level have 0.
+/// The protocol level of this release. Raise it with each change that a peer must know about.
 const PROTOCOL_LEVEL: u8 = 1;
+
+/// The lowest level that is not refused (rule U1e). Releases before 0.12.0 have level 0.
+const MIN_PROTOCOL_LEVEL: u8 = 1;
 
 /// The length of this build's set.
 const OWN_SET_BYTES: usize = 3;
 
-// The flags of the first byte. Bits are never reassigned.
+// The flags of the first byte. Bits are never reassigned: `0x04` and `0x40` are retired.
 const MESSAGES_BIT: u8 = 0x01;
 const QUERIES_BIT: u8 = 0x02;
 const MAP_BIT: u8 = 0x08;
 const CHANNEL_BIT: u8 = 0x10;
-/// Always set. Without [`MAP_BIT`], it declares that the member has no map.
+/// Always set. Release 0.12.0 refuses a member that has neither this nor [`SUPPORTED_BIT`].
 const DECLARED_BIT: u8 = 0x20;
 /// The member acknowledges the datagrams of a flow.
 pub(crate) const FLOWS_BIT: u8 = 0x80;
 
-// The flags of the second byte.
+// The flags of the second byte. `0x01`, `0x04` and `0x08` are retired.
 /// The member checks logs for forks.
 const CHECKS_BIT: u8 = 0x02;
-/// The member has a map, and runs release 0.10.0 or later.
+/// Set with [`MAP_BIT`]. Release 0.12.0 refuses a member that has a map without it.
 const SUPPORTED_BIT: u8 = 0x10;
 /// The member's settings allow compression.
 #[cfg(feature = "compression")]
@@ -63,12 +62,6 @@ const COMPRESSION_BIT: u8 = 0x40;
 /// The member's buffers hold large datagrams.
 #[cfg(feature = "map")]
 const LARGE_DATAGRAMS_BIT: u8 = 0x80;
-
-/// The flags that a node with a map sets. Release 0.11.0 reads each of them as a part of the map.
-const MAP_FLAGS: [u8; 2] = [0x04 | MAP_BIT | FLOWS_BIT, 0x0d | SUPPORTED_BIT];
-
-/// The flags that a node with the broadcast channel sets. Release 0.11.0 reads both.
-const CHANNEL_FLAGS: u8 = CHANNEL_BIT | 0x40;
 
 /// Whether the byte at `index` of an advertised set has this bit.
 fn has_bit(set: &[u8], index: usize, bit: u8) -> bool {
@@ -78,12 +71,6 @@ fn has_bit(set: &[u8], index: usize, bit: u8) -> bool {
 /// The protocol level in an advertised set.
 fn level(set: &[u8]) -> u8 {
     set.get(2).copied().unwrap_or(0)
-}
-
-/// Whether a member with this advertised set follows rule Q7a. Release 0.11.0 does not.
-#[cfg(feature = "queries")]
-pub(crate) fn has_exact_queries(set: &[u8]) -> bool {
-    level(set) >= 1
 }
 
 /// Whether a member with this advertised set takes part in compression (rule W12a).
@@ -120,11 +107,6 @@ pub(crate) fn with_large_datagrams(set: &[u8]) -> Option<[u8; OWN_SET_BYTES]> {
     Capability::Map.is_in(set).then_some(extended)
 }
 
-/// Whether an advertised set declares that its member has no map.
-fn declares_no_map(set: &[u8]) -> bool {
-    has_bit(set, 0, DECLARED_BIT) && !has_bit(set, 0, MAP_BIT)
-}
-
 impl Capability {
     /// All capabilities that this version knows.
     pub const ALL: &[Self] = &[
@@ -133,7 +115,6 @@ impl Capability {
         Self::Map,
         Self::BroadcastChannel,
         Self::Protocol,
-        Self::ExpiringCounters,
     ];
 
     /// Whether this build supports it.
@@ -143,7 +124,7 @@ impl Capability {
             Self::QueryRefusals => cfg!(feature = "queries"),
             Self::Map => cfg!(feature = "map"),
             Self::BroadcastChannel => cfg!(feature = "broadcast-channel"),
-            Self::Protocol | Self::ExpiringCounters => true,
+            Self::Protocol => true,
         }
     }
 
@@ -154,9 +135,7 @@ impl Capability {
             Self::QueryRefusals => has_bit(set, 0, QUERIES_BIT),
             Self::Map => has_bit(set, 0, MAP_BIT),
             Self::BroadcastChannel => has_bit(set, 0, CHANNEL_BIT),
-            // Without a level, the release of a member that has no map does not show.
-            Self::Protocol => has_bit(set, 1, SUPPORTED_BIT) || declares_no_map(set),
-            Self::ExpiringCounters => level(set) >= 1 || !has_bit(set, 0, MAP_BIT),
+            Self::Protocol => level(set) >= MIN_PROTOCOL_LEVEL,
         }
     }
 
@@ -170,8 +149,7 @@ impl Capability {
             Self::BroadcastChannel => {
                 "build it with the `broadcast-channel` feature, or send fewer broadcasts"
             }
-            Self::Protocol => "upgrade it to 0.11.0 first",
-            Self::ExpiringCounters => "upgrade it, or forget it if it is gone",
+            Self::Protocol => "upgrade it to 0.12.0 first",
         }
     }
 
@@ -186,21 +164,19 @@ impl Capability {
             first |= QUERIES_BIT;
         }
         if has(Self::BroadcastChannel) {
-            first |= CHANNEL_FLAGS;
+            first |= CHANNEL_BIT;
         }
         if has(Self::Map) {
-            first |= MAP_FLAGS[0];
-            second |= MAP_FLAGS[1];
+            first |= MAP_BIT | FLOWS_BIT;
+            second |= SUPPORTED_BIT;
         }
         if has(Self::Map) && CHECKS_LOGS {
             second |= CHECKS_BIT;
         }
-        if !has(Self::Protocol) {
-            [first, second & !SUPPORTED_BIT, 0]
-        } else if !has(Self::ExpiringCounters) {
-            [first, second, 0]
-        } else {
+        if has(Self::Protocol) {
             [first, second, PROTOCOL_LEVEL]
+        } else {
+            [first, second, 0]
         }
     }
 
@@ -217,8 +193,7 @@ impl fmt::Display for Capability {
             Self::QueryRefusals => "queries",
             Self::Map => "the shared map",
             Self::BroadcastChannel => "the broadcast channel",
-            Self::Protocol => "the protocol of 0.10.0 and later",
-            Self::ExpiringCounters => "expiring counters",
+            Self::Protocol => "the protocol of 0.12.0 and later",
         })
     }
 }
@@ -296,23 +271,31 @@ mod tests {
     }
 
     #[test]
-    fn only_releases_before_0_10_0_lack_the_protocol() {
-        let refused: [&[u8]; 4] = [&[], &[0x1f], &[0xff, 0x03], &[0xff, 0xcf]];
+    fn only_releases_before_0_12_0_lack_the_protocol() {
+        // The last three are a node of 0.11.0, and devices of that release.
+        let refused: [&[u8]; 6] = [
+            &[],
+            &[0x1f],
+            &[0xff, 0xff, 0],
+            &[0xff, 0x1f],
+            &[0x20],
+            &[0x73],
+        ];
         for set in refused {
             assert!(!Capability::Protocol.is_in(set), "{set:02x?}");
         }
-        let accepted: [&[u8]; 4] = [&[0xff, 0x1f], &[0xff, 0xdf, 9, 9], &[0x20], &[0x73, 0, 1]];
+        let accepted: [&[u8]; 3] = [&[0xff, 0x1f, 1], &[0xff, 0xdf, 9, 9], &[0x20, 0, 1]];
         for set in accepted {
             assert!(Capability::Protocol.is_in(set), "{set:02x?}");
         }
     }
 
-    /// With any of these flags missing, release 0.11.0 would withhold a part of the map.
+    /// Without `0x20` in the first byte or `0x10` in the second, release 0.12.0 would refuse a node.
     #[test]
-    fn the_flags_are_those_that_0_11_0_expects() {
+    fn the_flags_are_those_that_0_12_0_expects() {
         let checks = if CHECKS_LOGS { CHECKS_BIT } else { 0 };
-        assert_eq!(Capability::set_of(|_| true), [0xff, 0x1d | checks, 1]);
-        let device = Capability::set_of(|it| it >= Capability::Protocol);
+        assert_eq!(Capability::set_of(|_| true), [0xbb, 0x10 | checks, 1]);
+        let device = Capability::set_of(|it| it == Capability::Protocol);
         assert_eq!(device, [0x20, 0, 1]);
     }
 

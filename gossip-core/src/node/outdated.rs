@@ -18,7 +18,7 @@ use crate::model::membership::{MemberState, Record};
 /// is too old.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the member at {address} runs a release before 0.10.0, so this node has left the cluster: upgrade all members to 0.11.0 first"
+    "the member at {address} runs a release before 0.12.0, so this node has left the cluster: upgrade all members to 0.12.0 first"
 )]
 #[non_exhaustive]
 pub struct OutdatedCluster {
@@ -60,7 +60,7 @@ fn outdated_record(members: &Members, process: Origin) -> Option<&Record> {
 
 impl Node {
     /// Why this node has left on its own, if it has. It does so if it starts in a cluster with a
-    /// member that is up and runs a release before 0.10.0. A rollout thus stops at its first node.
+    /// member that is up and runs a release before 0.12.0. A rollout thus stops at its first node.
     #[must_use]
     pub const fn outdated_cluster(&self) -> Option<OutdatedCluster> {
         self.outdated.cluster

@@ -32,9 +32,7 @@ impl Node {
     /// whether there were any.
     pub(super) fn release_queries(&mut self, source: Source) -> bool {
         let now = self.env.now;
-        let mut released = self
-            .queries
-            .release_replies(&self.members, &mut self.effects, source);
+        let mut released = self.queries.release_replies(&mut self.effects, source);
         while let Some(request) = self.queries.deferred.take(now, source) {
             let access = self.query_access(source);
             if matches!(access, Access::Granted | Access::Closed) {
@@ -138,7 +136,7 @@ impl Node {
     pub(super) fn reply(&mut self, reply: Reply) {
         let Source { address, sender } = reply.to;
         if reply.is_short() || self.allows(address, sender, Action::LargeResponse) {
-            reply.send(&self.members, &mut self.effects);
+            reply.send(&mut self.effects);
         } else {
             self.queries.responder.hold(reply);
             self.challenge(address, sender);

@@ -54,7 +54,7 @@ fn a_rollout_into_an_old_cluster_stops_at_its_first_node() {
         let status = eventually("the agent exits", || new.child.try_wait().unwrap());
         assert_eq!(status.code(), Some(2));
         eventually("the reason", || {
-            let advice = "upgrade all members to 0.11.0 first";
+            let advice = "upgrade all members to 0.12.0 first";
             new.records().contains(advice).then_some(())
         });
         assert!(new.logged("ready").is_empty());

@@ -47,7 +47,7 @@ pub(crate) const COORDINATE: &[u8] = &[12];
 /// The state of the member's stream on the broadcast channel. Absent until it has used the channel.
 pub(crate) const CHANNEL_MARKER: &[u8] = &[14];
 
-// Key 16 is reserved: release 0.11.0 may write it.
+// Key 16 is reserved: release 0.11.0 wrote it, and the log of a refused member is kept.
 
 /// The dot of a write of a shared key, followed by its holder unless that is this member.
 pub(crate) const MAP_WITNESS: &[u8] = &[17];

@@ -165,7 +165,12 @@ mod confirmations {
     fn a_leave_does_not_wait_for_members_without_a_map() {
         let mut nodes = trio();
         for other in &mut nodes[1..] {
-            (other.effects).publish(&other.env, &mut other.members, CAPABILITIES, Some(&[0x20]));
+            (other.effects).publish(
+                &other.env,
+                &mut other.members,
+                CAPABILITIES,
+                Some(&[0x20, 0, 1]),
+            );
         }
         play(&mut nodes, FORMED, FORMED + 100);
         put(&mut nodes[0], FORMED + 100, 1);

@@ -4,7 +4,7 @@ use super::*;
 use crate::Status;
 use crate::base::capability::Capability;
 
-/// A node that advertises release 0.9.0. Unlike a real one, it refuses its like.
+/// A node that advertises release 0.11.0. Unlike a real one, it refuses its like.
 fn old_node(name: &str, port: u16, seeds: &[u16]) -> Node {
     let mut node = node_with(name, port, |config| {
         config.seeds = seeds.iter().copied().map(address).collect();

@@ -285,7 +285,7 @@ mod tests {
     use crate::model::member_log::attribute::{CAPABILITIES, DATACENTER, Declared};
     use crate::protocol::testing::{Context, WALL, context, generation, log_of};
 
-    const NO_MAP: &[u8] = &[0x20];
+    const NO_MAP: &[u8] = &[0x20, 0, 1];
     const UPTIME: UnixTime = UnixTime::from_millis(5000);
     const LATE: UnixTime = UnixTime::from_millis(WALL.as_millis() - 3_600_000);
 

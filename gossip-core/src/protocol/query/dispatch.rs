@@ -4,14 +4,11 @@ use super::Queries;
 use super::diagnostic::Diagnostic;
 use super::finished::Outcome;
 use super::requester::NoAnswer;
-use super::responder::{Circumstances, Handled, QueryRequest, Reply};
-use crate::base::capability::has_exact_queries;
-use crate::base::identity::NodeId;
+use super::responder::{Handled, QueryRequest, Reply};
 use crate::base::logging::log_limited;
 use crate::base::origin::Origin;
 use crate::base::query_id::AnswerToken;
 use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, QueryResponse, count};
-use crate::model::member_log::attribute::CAPABILITIES;
 use crate::protocol::trust::Source;
 use crate::wire::datagram::{Datagram, read_query};
 use crate::wire::message::{FailureCause, Message};
@@ -80,9 +77,7 @@ impl Queries {
             },
             _ => return FollowUp::None,
         };
-        let is_exact = is_exact(members, sender.id);
-        self.requester
-            .on_no_answer(effects, sender, ticket, reason, is_exact);
+        self.requester.on_no_answer(effects, sender, ticket, reason);
         FollowUp::None
     }
 
@@ -114,14 +109,10 @@ impl Queries {
                 return FollowUp::Validate;
             }
         }
-        let circumstances = Circumstances {
-            is_closed: access == Access::Closed,
-            keeps_generation: is_exact(members, id),
-        };
         let diagnostic = Diagnostic::of(env, &request.name);
         let topic = request.name.clone();
         let responder = &mut self.responder;
-        match responder.on_request(env, effects, source, circumstances, request) {
+        match responder.on_request(env, effects, source, access, request) {
             Handled::Opened => {
                 diagnostic.map_or(FollowUp::None, |it| FollowUp::Diagnose(it, token))
             }
@@ -141,15 +132,10 @@ impl Queries {
 
     /// Sends the responses that waited for the validation of `source`. Returns whether there were
     /// any.
-    pub(crate) fn release_replies(
-        &mut self,
-        members: &Members,
-        effects: &mut Effects,
-        source: Source,
-    ) -> bool {
+    pub(crate) fn release_replies(&mut self, effects: &mut Effects, source: Source) -> bool {
         let replies = self.responder.release(source);
         for reply in &replies {
-            reply.send(members, effects);
+            reply.send(effects);
         }
         !replies.is_empty()
     }
@@ -162,26 +148,13 @@ impl Queries {
     }
 }
 
-/// Whether a member has the exact outcomes of rule Q7a.
-fn is_exact(members: &Members, id: NodeId) -> bool {
-    let set = members
-        .table
-        .get(id)
-        .and_then(|it| it.log().get(CAPABILITIES));
-    set.is_some_and(has_exact_queries)
-}
-
 impl Reply {
     /// Queues the response.
-    pub(crate) fn send(self, members: &Members, effects: &mut Effects) {
+    pub(crate) fn send(self, effects: &mut Effects) {
         let response = match self.outcome {
             Outcome::Answered { number, .. } => QueryResponse::Answer { number },
             Outcome::Refused => QueryResponse::Refusal,
-            Outcome::Failed(cause) if is_exact(members, self.to.sender.id) => {
-                QueryResponse::Failure(cause)
-            }
-            // The requester would count an unknown message, and a refusal would be untrue.
-            Outcome::Failed(_) => return,
+            Outcome::Failed(cause) => QueryResponse::Failure(cause),
         };
         effects.send(Outgoing::Query(QueryOutgoing::Response {
             to: self.to.address,

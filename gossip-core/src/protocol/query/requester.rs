@@ -379,28 +379,21 @@ impl Requester {
     }
 
     /// Handles a target's notice that it will not answer, and stops waiting for it (rule Q7).
-    /// `has_exact_refusals` is whether it refuses only what it has not served.
     pub(crate) fn on_no_answer(
         &mut self,
         effects: &mut Effects,
         from: Origin,
         ticket: Ticket,
         mut reason: NoAnswer,
-        has_exact_refusals: bool,
     ) {
         let Some((position, query, target)) = self.find(ticket) else {
             return;
         };
-        let TargetState::Awaited(attempt) = target.state else {
-            return;
-        };
-        if target.id != from.id {
+        if !matches!(target.state, TargetState::Awaited(_)) || target.id != from.id {
             return;
         }
         if target.generation != Some(from.generation) {
             reason = NoAnswer::MemberLost;
-        } else if reason == NoAnswer::Refused && !has_exact_refusals && attempt.times > 1 {
-            reason = NoAnswer::AnswerLost;
         }
         if reason == NoAnswer::Refused && query.report == Report::Events {
             effects.emit(Event::QueryRefused {

@@ -14,6 +14,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::diagnostic::Diagnostic;
+use super::dispatch::Access;
 use super::finished::{Finished, Outcome, Record, Signature};
 use super::tally::Tally;
 use crate::api::command::CommandError;
@@ -91,15 +92,6 @@ impl QueryRequest<'_> {
     }
 }
 
-/// What the node knows about a request, beyond its contents.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Circumstances {
-    /// Whether this node is leaving, and so takes no new request.
-    pub(crate) is_closed: bool,
-    /// Whether the requester repeats a request only in the generation in which it first sent it.
-    pub(crate) keeps_generation: bool,
-}
-
 /// A response that is ready to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reply {
@@ -145,7 +137,7 @@ impl Responder {
         env: &Env,
         effects: &mut Effects,
         source: Source,
-        circumstances: Circumstances,
+        access: Access,
         request: QueryRequest<'_>,
     ) -> Handled {
         self.expire(env);
@@ -160,7 +152,7 @@ impl Responder {
             generation: source.sender.generation,
             digest: digest.finish(),
         };
-        if let Some(handled) = self.on_known(env, source, token, signature, circumstances) {
+        if let Some(handled) = self.on_known(env, source, token, signature) {
             return handled;
         }
         // A requester that is still waiting sends the request again.
@@ -173,7 +165,7 @@ impl Responder {
         let until = env.now + request.timeout();
         let is_diagnostic = Diagnostic::of(env, &request.name).is_some();
         let has_consumer = is_diagnostic || self.is_served(&request.name);
-        if circumstances.is_closed || !has_consumer || !self.has_slot(token.asker, &request.name) {
+        if access == Access::Closed || !has_consumer || !self.has_slot(token.asker, &request.name) {
             let reply = self.finish(env, source, token, signature, until, Outcome::Refused);
             return Handled::Refused(Some(reply));
         }
@@ -212,25 +204,22 @@ impl Responder {
         source: Source,
         token: AnswerToken,
         signature: Signature,
-        circumstances: Circumstances,
     ) -> Option<Handled> {
         let reply = |outcome| Reply {
             to: source,
             ticket: token.ticket,
             outcome,
         };
-        let generation = circumstances
-            .keeps_generation
-            .then_some(signature.generation);
         let (known, outcome) = if let Some(open) = self.open.requests.get(&token) {
             (open.signature, None)
         } else if let Some(record) = self.finished.get(token) {
             (record.signature, Some(record.outcome))
         } else {
-            self.finished.summary_deadline(token, generation)?;
+            self.finished
+                .summary_deadline(token, Some(signature.generation))?;
             (signature, Some(Outcome::Failed(FailureCause::Forgotten)))
         };
-        if known.digest != signature.digest || generation.is_some_and(|it| it != known.generation) {
+        if known.digest != signature.digest || known.generation != signature.generation {
             // Another request has this ticket, and its answer must not be taken for this one's.
             return Some(Handled::Refused(Some(reply(Outcome::Refused))));
         }

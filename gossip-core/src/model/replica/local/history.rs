@@ -87,7 +87,7 @@ pub(crate) struct Base {
 /// Identifies the key of a base, in memory and in a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct KeyHash {
-    /// The hash by which releases up to 0.11.0 find a stored base. Similar keys can share it.
+    /// The only hash that releases up to 0.11.0 stored with a base. Similar keys can share it.
     pub(crate) weak: u64,
     /// The key's SipHash. `None` if one of those releases has stored the base.
     pub(crate) strong: Option<i64>,

@@ -37,8 +37,7 @@ const MAX_STORED_BASES: usize = 1024;
 /// What follows the record of one of this node's logs while peers may lack some of it.
 ///
 /// Two entries follow for each base: its weak key hash with the strong one, and the same weak hash
-/// with its subtotal. Releases up to 0.11.0 write only the second. When they read both, the second
-/// replaces the first.
+/// with its subtotal. Releases up to 0.11.0 wrote only the second.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct StoredTail {
     replicated: u64,
@@ -313,31 +312,5 @@ mod tests {
         let mut record = Vec::new();
         write_tail(&mut record, &tail);
         assert_eq!(record, EARLIER_TAIL);
-    }
-
-    /// The bases that release 0.11.0 reads from a tail.
-    fn read_as_earlier_release(record: &[u8]) -> BTreeMap<[u8; 8], i64> {
-        let (_, mut rest): (StoredTail, _) = postcard::take_from_bytes(record).unwrap();
-        let mut bases = BTreeMap::new();
-        while !rest.is_empty() {
-            let ((hash, subtotal), after) = postcard::take_from_bytes(rest).unwrap();
-            bases.insert(hash, subtotal);
-            rest = after;
-        }
-        bases
-    }
-
-    #[test]
-    fn earlier_releases_find_the_stored_bases() {
-        let mut tail = Tail::default();
-        let base = Base {
-            subtotal: 100,
-            write: None,
-        };
-        tail.bases.insert(KeyHash::of(KEY), base);
-        let mut record = Vec::new();
-        write_tail(&mut record, &tail);
-        let expected = read_as_earlier_release(&EARLIER_TAIL);
-        assert_eq!(read_as_earlier_release(&record), expected);
     }
 }

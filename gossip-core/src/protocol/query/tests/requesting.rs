@@ -227,11 +227,10 @@ fn requests_to_one_member_are_not_paced_and_a_small_query_is_not_delayed() {
 
 #[test]
 fn a_refusal_counts_only_if_the_target_cannot_have_served_the_request() {
-    for (generation, retransmissions, is_exact, expected) in [
-        (generation(), 1, true, true),
-        (generation(), 0, false, true),
-        (generation(), 1, false, false),
-        (later_generation(), 0, true, false),
+    for (generation, retransmissions, expected) in [
+        (generation(), 0, true),
+        (generation(), 1, true),
+        (later_generation(), 0, false),
     ] {
         let mut context = context(|_| ());
         let id = context.learn(1);
@@ -243,7 +242,7 @@ fn a_refusal_counts_only_if_the_target_cannot_have_served_the_request() {
         }
         let from = Origin { id, generation };
         let effects = &mut context.effects;
-        requester.on_no_answer(effects, from, ticket, NoAnswer::Refused, is_exact);
+        requester.on_no_answer(effects, from, ticket, NoAnswer::Refused);
         let events = events(&mut context);
         assert_eq!(events.last().unwrap(), "1 done 0 [1]");
         assert_eq!(events[0] == "1 refused 1", expected, "{events:?}");

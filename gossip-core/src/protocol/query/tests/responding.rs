@@ -9,8 +9,9 @@ use crate::api::event::Event;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
 use crate::base::query_id::{AnswerToken, Ticket};
+use crate::protocol::query::dispatch::Access;
 use crate::protocol::query::finished::Outcome;
-use crate::protocol::query::responder::{Circumstances, Handled, QueryRequest, Reply, Responder};
+use crate::protocol::query::responder::{Handled, QueryRequest, Reply, Responder};
 use crate::protocol::testing::{Context, address, at, context, generation};
 use crate::protocol::trust::Source;
 use crate::wire::message::FailureCause;
@@ -22,7 +23,6 @@ const FORGOTTEN: Outcome = Outcome::Failed(FailureCause::Forgotten);
 struct Request<'a> {
     member: u64,
     generation: Generation,
-    keeps_generation: bool,
     number: u16,
     topic: &'a str,
     payload: &'a str,
@@ -33,7 +33,6 @@ fn request(number: u16) -> Request<'static> {
     Request {
         member: 5,
         generation: generation(),
-        keeps_generation: true,
         number,
         topic: "who",
         payload: "",
@@ -62,10 +61,6 @@ impl Server {
                 generation: request.generation,
             },
         };
-        let circumstances = Circumstances {
-            is_closed: false,
-            keeps_generation: request.keeps_generation,
-        };
         let [a, b] = request.number.to_le_bytes();
         let request = QueryRequest {
             ticket: Ticket([0, 0, a, b, 0, 0]),
@@ -76,7 +71,7 @@ impl Server {
         };
         let Context { env, effects, .. } = &mut self.context;
         self.responder
-            .on_request(env, effects, source, circumstances, request)
+            .on_request(env, effects, source, Access::Granted, request)
     }
 
     /// Delivers a request, and returns its token if it is emitted.
@@ -187,14 +182,9 @@ fn another_request_with_a_known_ticket_never_gets_its_answer() {
     };
     let token = server.offer(request(1)).unwrap();
     assert_eq!(server.repeat(other_payload), Outcome::Refused);
-    let reply = server.answer(token, "me").unwrap();
+    server.answer(token, "me").unwrap();
     assert_eq!(server.repeat(other_payload), Outcome::Refused);
     assert_eq!(server.repeat(restarted), Outcome::Refused);
-    let raised = Request {
-        keeps_generation: false,
-        ..restarted
-    };
-    assert_eq!(server.repeat(raised), reply.outcome);
 }
 
 #[test]

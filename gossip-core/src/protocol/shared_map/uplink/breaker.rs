@@ -239,7 +239,7 @@ mod tests {
 
     #[test]
     fn a_crashed_peer_withholds_no_push_while_a_device_or_another_site_answers() {
-        for (key, value) in [(CAPABILITIES, &[0x20][..]), (DATACENTER, b"far")] {
+        for (key, value) in [(CAPABILITIES, &[0x20, 0, 1][..]), (DATACENTER, b"far")] {
             for is_link_up in [true, false] {
                 let mut it = context(|_| {});
                 let [_crashed, healthy] = [2, 3].map(|number| it.learn(number));
