@@ -3,6 +3,7 @@
 //! ```sh
 //! cargo run --release -p gossip-conformance --bin map -- --schedules 1000000
 //! cargo run --release -p gossip-conformance --bin map -- --schedules 50000 --without contexts
+//! cargo run --release -p gossip-conformance --bin map -- --schedules 5000 --workload nodes
 //! ```
 
 use std::fs;
@@ -10,7 +11,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser;
-use conformance::map::{Budget, Missing, Schedule, Score, explore};
+use conformance::map::{Budget, Missing, Schedule, Score, Workload, explore};
 use serde_json::json;
 
 /// Run random schedules over replicas of the shared map and count the failures.
@@ -22,6 +23,9 @@ struct Cli {
     /// Seed of the first schedule.
     #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// Give every seed this workload: writes, folds, reverts or nodes.
+    #[arg(long, value_parser = workload, conflicts_with_all = ["replay", "explore"])]
+    workload: Option<Workload>,
     /// Run the schedules in this file instead of seeds. A failure prints a line for such a file.
     #[arg(long, value_name = "FILE", value_parser = saved)]
     #[arg(conflicts_with_all = ["schedules", "seed", "explore"])]
@@ -50,6 +54,18 @@ fn saved(path: &str) -> Result<Saved, String> {
     let text = fs::read_to_string(path).map_err(|error| error.to_string())?;
     let schedules = Schedule::parse_lines(&text).map_err(|error| error.to_string())?;
     Ok(Saved(schedules))
+}
+
+fn workload(name: &str) -> Result<Workload, String> {
+    match name {
+        "writes" => Ok(Workload::Writes),
+        "folds" => Ok(Workload::Folds),
+        "reverts" => Ok(Workload::Reverts),
+        "nodes" => Ok(Workload::Nodes),
+        _ => Err(format!(
+            "unknown workload {name}: expected writes, folds, reverts or nodes"
+        )),
+    }
 }
 
 fn rule(name: &str) -> Result<Missing, String> {
@@ -89,7 +105,10 @@ fn main() -> ExitCode {
     }
     let schedules: Box<dyn Iterator<Item = Schedule>> = match cli.replay {
         Some(Saved(schedules)) => Box::new(schedules.into_iter()),
-        None => Box::new((cli.seed..cli.seed.saturating_add(cli.schedules)).map(Schedule::draw)),
+        None => {
+            let seeds = cli.seed..cli.seed.saturating_add(cli.schedules);
+            Box::new(seeds.map(|seed| Schedule::draw_with(seed, cli.workload)))
+        }
     };
     if cli.json {
         let mut sound = true;

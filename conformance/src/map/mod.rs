@@ -5,6 +5,8 @@
 //! They are partitioned, restart without state and consider each other gone. After the faults end,
 //! they must converge, resurrect no replaced value and lose no value that a survivor knew.
 //!
+//! One [`Workload`] runs whole nodes in the simulator instead, with an oracle of its own.
+//!
 //! With a rule disabled ([`Missing`]), some schedules must fail. That shows that they test the
 //! rule.
 
@@ -18,6 +20,7 @@ mod counters;
 mod expiry;
 mod explore;
 mod member_state;
+mod nodes;
 mod reclaim;
 mod relay;
 mod replica;
@@ -40,6 +43,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 pub use explore::{Budget, Explored, explore};
+pub use nodes::Script;
 pub use replica::CheckpointCoverage;
 use replica::{Datagram, Replica};
 pub use schedule::{Feature, Schedule, Workload};
@@ -65,6 +69,16 @@ pub enum Flaw {
     Lost,
     /// The replicas did not converge after the faults ended.
     Restless,
+    /// A total is not the sum of the increments that survive.
+    Miscounted,
+    /// A value expires at the wrong time, or is readable after it.
+    Mistimed,
+    /// A conflict event is false or missing.
+    Misreported,
+    /// A key takes too many writes or bytes, or an expired value is kept too long.
+    Oversized,
+    /// A valid write was refused, or an invalid one was not.
+    Refused,
 }
 
 impl fmt::Display for Flaw {
@@ -74,6 +88,11 @@ impl fmt::Display for Flaw {
             Self::Resurrected => "resurrected",
             Self::Lost => "lost",
             Self::Restless => "restless",
+            Self::Miscounted => "miscounted",
+            Self::Mistimed => "mistimed",
+            Self::Misreported => "misreported",
+            Self::Oversized => "oversized",
+            Self::Refused => "refused",
         })
     }
 }
@@ -242,6 +261,7 @@ impl Replicas {
             Workload::Writes => self.play_writes(),
             Workload::Folds => self.play_with_counter(),
             Workload::Reverts => self.play_with_reverts(),
+            Workload::Nodes => unreachable!("it runs in the simulator"),
         }
     }
 

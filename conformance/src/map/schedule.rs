@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
-use super::{Flaw, MAX_STEPS, Missing, Replicas};
+use super::{Flaw, MAX_STEPS, Missing, Replicas, Script, nodes};
 use crate::sim::Fingerprint;
 
 /// One run of the replicas. It is displayed as the line of JSON that a regression file holds.
@@ -26,6 +26,9 @@ pub struct Schedule {
     /// The number of steps after which a shrunk schedule of writes ends.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_steps: Option<u32>,
+    /// The hosts and steps of a schedule of nodes, instead of those that its seed draws.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub script: Option<Script>,
 }
 
 /// What the replicas of a schedule do.
@@ -39,6 +42,9 @@ pub enum Workload {
     /// One is reverted to snapshots, and killed while it rewrites a forgotten log. They have
     /// counters and folds too.
     Reverts,
+    /// They are whole nodes, on which counters, TTLs, imports, restarts and early collection meet.
+    /// It has no [`Feature`]s, and no rule can be disabled.
+    Nodes,
 }
 
 /// An optional behaviour of the replicas.
@@ -90,14 +96,29 @@ impl Schedule {
     /// Draws a schedule. Every seed draws from all workloads and features.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
+        Self::draw_with(seed, None)
+    }
+
+    /// Draws a schedule of `workload`, or of any.
+    #[must_use]
+    pub fn draw_with(seed: u64, workload: Option<Workload>) -> Self {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         // The steps use stream 0.
         rng.set_stream(1);
-        let workload = match rng.random_range(0..12) {
+        let drawn = match rng.random_range(0..12) {
             0 => Workload::Folds,
             1 => Workload::Reverts,
+            2 => Workload::Nodes,
             _ => Workload::Writes,
         };
+        let workload = workload.unwrap_or(drawn);
+        if workload == Workload::Nodes {
+            return Self {
+                seed,
+                workload,
+                ..Self::default()
+            };
+        }
         let mut features = BTreeSet::from(COUNTER_FEATURES);
         if workload == Workload::Writes {
             // Features take steps from each other, so some bugs show only with few of them.
@@ -115,6 +136,7 @@ impl Schedule {
             max_context: max_context.filter(|_| features.contains(&Feature::Repair)),
             features,
             max_steps: None,
+            script: None,
         }
     }
 
@@ -131,22 +153,55 @@ impl Schedule {
     /// Runs the schedule with the rule `missing` disabled. Returns the failure, if any.
     #[must_use]
     pub fn play(&self, missing: Missing) -> Option<Flaw> {
+        if self.workload == Workload::Nodes {
+            return self.trace(missing).0;
+        }
         Replicas::new(self, missing).play()
+    }
+
+    /// What a failing schedule of nodes does, and which check it fails.
+    #[must_use]
+    pub fn account(&self) -> Option<String> {
+        let (failure, _) = nodes::play(self.seed, &self.script()?);
+        failure.map(|it| it.detail)
+    }
+
+    /// The script of a schedule of nodes.
+    fn script(&self) -> Option<Script> {
+        let is_scripted = self.workload == Workload::Nodes;
+        is_scripted.then(|| (self.script.clone()).unwrap_or_else(|| Script::draw(self.seed)))
     }
 
     /// Runs the schedule and hashes everything that the replicas send, including a final full sync
     /// from each of them to a new replica.
     #[must_use]
     pub fn trace(&self, missing: Missing) -> (Option<Flaw>, Fingerprint) {
+        if let Some(script) = self.script() {
+            if missing != Missing::Nothing {
+                return (None, Fingerprint::default());
+            }
+            let (failure, trace) = nodes::play(self.seed, &script);
+            return (failure.map(|it| it.flaw), trace);
+        }
         let mut world = Replicas::new(self, missing);
         let failure = world.play();
         (failure, world.trace())
     }
 
-    /// The shortest prefix of a schedule of writes that still shows `flaw`. Other workloads are
-    /// returned whole.
+    /// The shortest prefix of a schedule of writes that still shows `flaw`, or a schedule of nodes
+    /// without the steps that it does not need. Other workloads are returned whole.
     #[must_use]
     pub(crate) fn shrink(&self, missing: Missing, flaw: Flaw) -> Self {
+        if let Some(script) = self.script() {
+            let fails = |script: &Script| {
+                let (failure, _) = nodes::play(self.seed, script);
+                failure.is_some_and(|it| it.flaw == flaw)
+            };
+            return Self {
+                script: Some(script.shrink(fails)),
+                ..self.clone()
+            };
+        }
         if self.workload != Workload::Writes {
             return self.clone();
         }

@@ -44,6 +44,9 @@ impl fmt::Display for Score {
         write!(f, "{} schedules, {failed} failed", self.schedules)?;
         for (failure, (times, first)) in &self.failures {
             write!(f, "\n{times} {failure}, first:\n{first}")?;
+            if let Some(account) = first.account() {
+                write!(f, "\n{account}")?;
+            }
         }
         Ok(())
     }

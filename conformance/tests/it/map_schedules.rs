@@ -62,6 +62,13 @@ fn deltas_that_end_at_checkpoints_are_safe() {
     }
 }
 
+#[test]
+#[ignore = "long"]
+fn counters_and_expiry_are_exact_on_whole_nodes() {
+    assert_all_pass(regressions::schedules("nodes-"));
+    assert_all_pass((1..=200).map(|seed| Schedule::draw_with(seed, Some(Workload::Nodes))));
+}
+
 /// Replay a file with `map --replay FILE`.
 #[test]
 #[ignore = "long"]

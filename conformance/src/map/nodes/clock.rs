@@ -1,0 +1,83 @@
+//! A node's read clock: its wall clock, or the median of its peers' clocks if that is earlier.
+//!
+//! The median depends on which samples have arrived, and how long they took. It is therefore
+//! measured, by the expiry that the node gives to a probe, and must be the clock of some host.
+
+use std::time::Duration;
+
+use gossip_core::{Command, Policy};
+
+use super::oracle::View;
+use super::run::Run;
+use super::{Checked, fail};
+use crate::map::Flaw;
+use crate::testkit::{host, key, value};
+
+/// The longest delay of a datagram, in milliseconds.
+pub(super) const MAX_DELAY: u64 = 10;
+
+/// How much older than its peer's clock a sample can be, with rounding.
+const MAX_SAMPLE_AGE: u64 = MAX_DELAY + 2;
+
+/// Long enough that no allowed clock offset makes a node refuse it (rule C3a).
+const PROBE_TTL: u64 = 600_000;
+
+impl Run<'_> {
+    pub(super) fn wall(&self, at: usize) -> u64 {
+        let world = &self.cluster.world;
+        world.host(host(at)).wall.read(world.now()).as_millis()
+    }
+
+    fn walls(&self) -> impl Iterator<Item = u64> {
+        self.cluster.numbers().map(|at| self.wall(at))
+    }
+
+    /// A time that every read clock has reached.
+    pub(super) fn earliest_clock(&self) -> u64 {
+        self.walls().min().unwrap_or(0) - MAX_SAMPLE_AGE
+    }
+
+    /// A time that no read clock has passed.
+    pub(super) fn latest_clock(&self) -> u64 {
+        self.walls().max().unwrap_or(0)
+    }
+
+    /// Whether a key can read differently by the node's read clock than by its wall clock.
+    pub(super) fn needs_read_clock(&self, at: usize, view: &View<'_>) -> bool {
+        let range = self.earliest_clock()..=self.wall(at);
+        view.expiries().any(|expiry| range.contains(&expiry))
+    }
+
+    /// Whether a value that is still readable by `clock` may have been erased, because its whole TTL
+    /// and two intervals have passed since a node with a fast clock wrote it (rule M4a).
+    pub(super) fn may_be_erased(&self, view: &View<'_>, clock: u64) -> bool {
+        let erasable = self.latest_clock() - 2 * self.script.interval;
+        (view.expiries()).any(|expiry| clock < expiry && expiry <= erasable)
+    }
+
+    pub(super) fn read_clock(&mut self, at: usize) -> Checked<u64> {
+        let probe = key(&format!("clock/{at}"));
+        let put = Command::Put {
+            key: probe.clone(),
+            value: value(""),
+            policy: Policy::Merge,
+            lifetime: Some(Duration::from_millis(PROBE_TTL)),
+        };
+        if let Err(error) = self.ask(at, put)? {
+            return fail(Flaw::Refused, format!("n{at} refuses a put: {error}"));
+        }
+        let expiry = self
+            .cluster
+            .node(at)
+            .get(&probe)
+            .and_then(|it| it.expires_at);
+        let clock = expiry.map_or(0, |it| it.as_millis() - PROBE_TTL);
+        let is_sampled = |wall: u64| (wall - MAX_SAMPLE_AGE..=wall).contains(&clock);
+        if clock > self.wall(at) || !self.walls().any(is_sampled) {
+            let ahead = i128::from(clock) - i128::from(self.wall(at));
+            let detail = format!("n{at} counts a TTL from {ahead:+} ms by its wall clock");
+            return fail(Flaw::Mistimed, detail);
+        }
+        Ok(clock)
+    }
+}
