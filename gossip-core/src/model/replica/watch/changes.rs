@@ -93,7 +93,9 @@ impl Map {
         let receipts = self.receipts_of(first);
         self.writes.linked(first).filter_map(move |(slot, held)| {
             let (origin, write) = (self.origin_of(held)?, held.write());
-            if receipts.remainder(origin, &write) == Remainder::Nothing {
+            if receipts.remainder(origin, &write) == Remainder::Nothing
+                || self.had_expired_before_rival(first, &write)
+            {
                 return None;
             }
             let covers = |(by, cover): (Origin, Write<'_>)| {
@@ -105,6 +107,17 @@ impl Map {
             // A reset outlasts the writes that follow it, but does not conflict with them.
             (is_contender && !is_covering(&write) && !write.is_reset()).then_some((origin, write))
         })
+    }
+
+    /// Whether a value had expired when a later write of its key was made. That writer may have
+    /// collected the value, and so could not name it in its context.
+    fn had_expired_before_rival(&self, first: WriteSlot, write: &Write<'_>) -> bool {
+        let is_expired = write.lifetime.is_some() && self.is_dead(write);
+        let Some(expiry) = write.dies_at().filter(|_| is_expired) else {
+            return false;
+        };
+        self.writes_of(first)
+            .any(|(_, it)| it.stamp > write.stamp && it.stamp.time().as_millis() >= expiry)
     }
 
     /// Whether an application's last-write-wins write of the key is later than `at`.
