@@ -209,7 +209,7 @@ impl Host {
     pub(crate) fn ttl(&self, key: &Key) -> Option<Duration> {
         self.read_map(|node| {
             let expires_at = node.get(key)?.expires_at?.as_millis();
-            let left = expires_at.saturating_sub(node.wall_at(self.now()).as_millis());
+            let left = expires_at.saturating_sub(node.expiry_time_at(self.now()).as_millis());
             Some(Duration::from_millis(left))
         })
     }

@@ -36,33 +36,40 @@ fn covers(vector: &Vector, (origin, version): (Origin, u64)) -> bool {
     vector.get(&origin).is_some_and(|upto| version <= *upto)
 }
 
+type Dot = (Origin, u64);
+
+/// An increment or a delete.
+struct Change {
+    dot: Dot,
+    /// What its writer knew.
+    seen: Vector,
+}
+
 /// Every increment and delete that was made. All increments are positive.
 #[derive(Default)]
 struct Oracle {
-    increments: Vec<((Origin, u64), i64)>,
-    /// The dot of each delete, and what its writer knew.
-    deletes: Vec<((Origin, u64), Vector)>,
+    increments: Vec<(Change, i64)>,
+    deletes: Vec<Change>,
 }
 
 impl Oracle {
-    /// The sum of the known increments, except those that one of these deletes has seen.
-    fn sum(&self, known: &Vector, applies: impl Fn((Origin, u64)) -> bool) -> i64 {
-        let deletes = || self.deletes.iter().filter(|(dot, _)| applies(*dot));
-        let mut sum = 0;
-        for (dot, by) in &self.increments {
-            if covers(known, *dot) && !deletes().any(|(_, seen)| covers(seen, *dot)) {
-                sum += by;
-            }
-        }
-        sum
+    /// Whether a replica knows that an increment was deleted. It may lack the delete, but have a
+    /// later increment that the same writer has made after the delete had reached it.
+    fn is_deleted(&self, increment: Dot, known: &Vector) -> bool {
+        let is_passed_on = |delete: Dot| {
+            let mut later = self.increments.iter().map(|(it, _)| it);
+            later.any(|it| {
+                it.dot.0 == increment.0 && covers(known, it.dot) && covers(&it.seen, delete)
+            })
+        };
+        let mut deletes = self.deletes.iter().filter(|it| covers(&it.seen, increment));
+        deletes.any(|it| covers(known, it.dot) || is_passed_on(it.dot))
     }
 
-    /// Checks a total. A delete that the replica lacks may have had an effect even if it was lost
-    /// later, because a writer that has it starts its next subtotal from zero.
     fn check(&self, total: i64, known: &Vector) -> Result<(), Flaw> {
-        let min = self.sum(known, |_| true);
-        let max = self.sum(known, |delete| covers(known, delete));
-        compare(total, total.clamp(min, max))
+        let counted = (self.increments.iter())
+            .filter(|(it, _)| covers(known, it.dot) && !self.is_deleted(it.dot, known));
+        compare(total, counted.map(|(_, by)| by).sum())
     }
 }
 
@@ -83,7 +90,7 @@ struct Schedule<'a> {
     /// The processes that had ended by then.
     ended: BTreeSet<Origin>,
     away: Option<Away>,
-    /// Whether the counter is deleted. Only what all replicas have seen is then folded (rule M26d).
+    /// Whether the counter is deleted. No replica then stays away for a whole epoch.
     has_deletes: bool,
     /// When the epoch began.
     began: u64,
@@ -178,8 +185,11 @@ impl Schedule<'_> {
         }
         let seen = vector(&replica.map);
         let dot = replica.replace_counter(world.time, &self.key, start, &mut world.truth);
-        self.oracle.deletes.push((dot, seen));
-        self.oracle.increments.extend(start.map(|by| (dot, by)));
+        if let Some(by) = start {
+            let seen = vector(&replica.map);
+            self.oracle.increments.push((Change { dot, seen }, by));
+        }
+        self.oracle.deletes.push(Change { dot, seen });
     }
 
     /// Collects the tombstones of earlier epochs.
@@ -201,7 +211,7 @@ impl Schedule<'_> {
                 self.replace(at);
             }
             37..55 if self.is_synced(at) => self.fold(at, FoldPermit::All, true),
-            55..58 | 73..78 if self.has_deletes && self.is_synced(at) => {
+            55..58 | 73..78 if self.has_deletes => {
                 let start = self.world.rng.random_range(-3000..1000);
                 self.replace_counter(at, (start > 0).then_some(start));
             }
@@ -252,10 +262,10 @@ impl Schedule<'_> {
         let world = &mut *self.world;
         let by = world.rng.random_range(1..1000);
         let replica = &mut world.replicas[at];
+        let seen = vector(&replica.map);
         let dot = replica.add(world.time, &self.key, by, &mut world.truth);
-        self.oracle
-            .increments
-            .push((dot.ok_or(Flaw::Diverged)?, by));
+        let dot = dot.ok_or(Flaw::Diverged)?;
+        self.oracle.increments.push((Change { dot, seen }, by));
         self.check(at)
     }
 
@@ -272,6 +282,7 @@ impl Schedule<'_> {
         let rules = FoldRules {
             now: UnixTime::from_millis(self.epoch * EPOCH_MS),
             permit,
+            expiring_permit: permit,
             members: 3,
             left_members: 0,
             lost_members: 0,
@@ -296,7 +307,7 @@ impl Schedule<'_> {
                 return fate;
             }
             match world.rng.random_range(0..4) {
-                _ if self.has_deletes || !guesses => Writer::Present,
+                _ if !guesses => Writer::Present,
                 0 => Writer::Lost,
                 1 | 2 if !running.contains(&origin) => fate,
                 _ => Writer::Present,

@@ -138,6 +138,7 @@ impl Schedule<'_> {
         let rules = FoldRules {
             now: UnixTime::from_millis(self.epoch * EPOCH_MS),
             permit: FoldPermit::All,
+            expiring_permit: FoldPermit::All,
             members: 3,
             left_members: 0,
             lost_members: 0,

@@ -27,6 +27,7 @@ mod cluster_waits;
 mod completeness;
 mod coordinates;
 mod corpora;
+mod counter_periods;
 mod counter_resets;
 mod counters;
 mod datacenters;
@@ -41,6 +42,7 @@ mod eviction;
 mod exchange;
 mod expired_values;
 mod expiry;
+mod expiry_times;
 #[cfg(feature = "service")]
 mod exploring;
 mod first_sync;

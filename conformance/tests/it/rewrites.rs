@@ -135,6 +135,7 @@ fn fold(map: &mut Map) {
     let rules = FoldRules {
         now: now(),
         permit: FoldPermit::All,
+        expiring_permit: FoldPermit::All,
         members: 3,
         left_members: 0,
         lost_members: 0,

@@ -112,6 +112,12 @@ impl WallClock {
         self.base.saturating_add(now - self.base_at)
     }
 
+    /// When the millisecond began that the wall clock shows at `now`.
+    #[cfg(feature = "map")]
+    pub(crate) fn start_of_millisecond(&self, now: Instant) -> Instant {
+        self.base_at + Duration::from_millis(crate::base::time::millis(now - self.base_at))
+    }
+
     /// The greatest stamp that is accepted from a peer.
     pub(crate) fn limit(&self, now: Instant) -> Stamp {
         Stamp::at(self.wall(now).saturating_add(self.max_skew))

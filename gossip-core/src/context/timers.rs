@@ -23,6 +23,8 @@ pub(crate) enum Timer {
     Announce,
     /// A dispute with another node that uses this node's name times out.
     NameConflict,
+    /// The next value of the map expires.
+    Expiry,
     /// The next gossip round is due.
     Round,
     /// A catch-up exchange times out.
@@ -61,7 +63,7 @@ pub(crate) enum Timer {
     Flush,
 }
 
-const TIMER_COUNT: usize = 25;
+const TIMER_COUNT: usize = 26;
 
 impl Timer {
     /// All timers, in the order in which those due at the same time run.
@@ -73,6 +75,7 @@ impl Timer {
         Self::Probe,
         Self::Announce,
         Self::NameConflict,
+        Self::Expiry,
         Self::Round,
         Self::CatchUp,
         Self::Healing,

@@ -41,6 +41,8 @@ impl Node {
             .on_pause(&self.env, &self.members, &mut self.effects, step);
         self.clocks
             .set_wall_clock(&mut self.env, &self.members, &mut self.effects, wall);
+        #[cfg(feature = "map")]
+        self.shared_map.on_wall_clock_set();
         #[cfg(feature = "queries")]
         self.queries.requester.on_clock_step(step);
         self.recover_from_skew();

@@ -24,6 +24,10 @@ impl Node {
     /// oversized [`Answer`](Command::Answer) fails its request.
     pub fn handle_command(&mut self, now: Instant, command: Command) -> Result<(), CommandError> {
         self.advance(now);
+        #[cfg(feature = "map")]
+        if !self.local.has_left() {
+            self.hide_expired();
+        }
         let result = self.on_command(command);
         self.settle();
         self.apply_effects();

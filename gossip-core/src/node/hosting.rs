@@ -70,8 +70,8 @@ impl Node {
 
     /// When a timer next hides expired values. `None` if time alone cannot change a map read.
     pub(crate) fn next_expiry_check(&self) -> Option<Instant> {
-        let has_expiring_values = self.shared_map.map().has_expiring_values();
-        has_expiring_values.then(|| self.effects.timers.get(Timer::Round))?
+        self.shared_map.map().next_expiry()?;
+        self.effects.timers.get(Timer::Expiry)
     }
 
     /// As [`Node::get`]. Text that is not a valid key has no value, so it needs no validation.
@@ -99,6 +99,11 @@ impl Node {
     /// What the node takes the wall clock to read at `now`.
     pub(crate) fn wall_at(&self, now: Instant) -> UnixTime {
         self.env.clock.wall(now)
+    }
+
+    /// What [`Node::expiry_time`] will be at `now`.
+    pub(crate) fn expiry_time_at(&self, now: Instant) -> UnixTime {
+        self.shared_map.expiry_time(&self.env, now)
     }
 
     pub(crate) const fn config(&self) -> &Config {

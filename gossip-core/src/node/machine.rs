@@ -482,7 +482,8 @@ impl Node {
             Timer::Missing => self.push.repair.on_due(env, members, effects),
             Timer::Relocation => self.anti_entropy.relocations.on_due(env, effects),
             Timer::Flow => self.on_flows_due(),
-            Timer::Lateness => {}
+            // The end of the input hides what has expired.
+            Timer::Expiry | Timer::Lateness => {}
             Timer::AdvertiseBatches | Timer::Gap | Timer::PushCheck | Timer::Repair => {
                 self.on_map_timer(timer)
             }

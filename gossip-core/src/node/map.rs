@@ -43,6 +43,13 @@ impl Node {
             .forecast(&self.env, &self.members, stamp, forecast, command)
     }
 
+    /// The time by which TTLs begin and end: the wall clock, corrected by the clocks of the peers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn expiry_time(&self) -> crate::UnixTime {
+        self.shared_map.expiry_time(&self.env, self.env.now)
+    }
+
     /// What an export of a counter needs beside its total, so that a restore counts each increment
     /// once. See [`Command::ImportReceipts`]. Empty if there is nothing.
     #[doc(hidden)]

@@ -108,6 +108,8 @@ impl Node {
             self.shared_map
                 .keep_state_published(&self.env, &mut self.effects);
         }
+        #[cfg(feature = "map")]
+        self.hide_expired();
         let vote_counts_at = self.failure.next_effective_vote(now);
         let next = deferred.into_iter().chain(vote_counts_at);
         let reports_at = reports_at.filter(|at| *at > now);
@@ -115,6 +117,14 @@ impl Node {
         self.effects.timers.set(Timer::Verdicts, next);
         self.local
             .review_agreements(&self.env, &mut self.members, &mut self.effects);
+    }
+
+    /// Hides the values of the map whose TTL has passed.
+    #[cfg(feature = "map")]
+    pub(super) fn hide_expired(&mut self) {
+        let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
+        self.shared_map
+            .hide_expired(env, members, &self.clocks, effects);
     }
 
     /// Reports members to the application as up, with their attributes: all that are ready, or only

@@ -407,13 +407,10 @@ impl Node {
 
     /// The time until a value of the shared map expires, by this node's wall clock. `None` if it has
     /// no TTL.
-    ///
-    /// It is zero for a value that is due but still readable: values are hidden once per interval,
-    /// and not before most peers' clocks agree.
     #[must_use]
     #[doc(alias = "ttl", alias = "lifetime")]
     pub fn remaining_ttl(&self, reading: &Reading<'_>) -> Option<core::time::Duration> {
-        let now = self.env.clock.wall(self.env.now).as_millis();
+        let now = self.expiry_time().as_millis();
         let left = reading.expires_at?.as_millis().saturating_sub(now);
         Some(core::time::Duration::from_millis(left))
     }

@@ -145,9 +145,13 @@ pub(crate) enum Expiry {
 
 impl Expiry {
     pub(crate) fn remaining(self) -> Option<Duration> {
+        self.remaining_at(now_ms())
+    }
+
+    pub(crate) const fn remaining_at(self, now_ms: u64) -> Option<Duration> {
         match self {
             Self::Never => None,
-            Self::At(at) => Some(Duration::from_millis(at.saturating_sub(now_ms()))),
+            Self::At(at) => Some(Duration::from_millis(at.saturating_sub(now_ms))),
             Self::After(ttl) => Some(ttl),
         }
     }

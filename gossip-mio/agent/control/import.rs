@@ -206,7 +206,8 @@ impl Control {
 
     /// The command that writes a record, or `None` if the record has expired.
     fn command_for(&self, record: &Record) -> Option<Command> {
-        let lifetime = record.expiry.remaining();
+        let now = self.handle.read(Node::expiry_time);
+        let lifetime = record.expiry.remaining_at(now.as_millis());
         if lifetime.is_some_and(|ttl| ttl.is_zero()) {
             return None;
         }

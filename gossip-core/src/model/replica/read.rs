@@ -148,7 +148,7 @@ impl Map {
     }
 
     /// Calls `visit` for each readable value in the list that starts at `first`, and sums them. One
-    /// fold stands for all folds.
+    /// fold stands for all folds with the same expiry.
     pub(super) fn visit_readable<'a>(
         &'a self,
         first: WriteSlot,
@@ -167,7 +167,9 @@ impl Map {
                     last = Some((origin, write));
                 }
             } else if write.is_fold() {
-                folds.push((origin, write));
+                if !self.is_dead(&write) {
+                    folds.push((origin, write));
+                }
             } else if let Some(mut reading) = self.reading(origin, &write) {
                 match receipts.remainder(origin, &write) {
                     Remainder::Whole => {}
@@ -182,12 +184,15 @@ impl Map {
                 visit(reading);
             }
         }
-        if let Some((total, (origin, write))) = self.read_folds(first, &folds)
-            && let Some(reading) = self.reading(origin, &write)
-        {
-            sum.add(Some(total));
-            sum.has_subtotal = true;
-            visit(reading);
+        folds.sort_unstable_by_key(|(_, write)| write.dies_at());
+        for alike in folds.chunk_by(|(_, one), (_, other)| one.dies_at() == other.dies_at()) {
+            if let Some((total, (origin, write))) = self.read_folds(first, alike)
+                && let Some(reading) = self.reading(origin, &write)
+            {
+                sum.add(Some(total));
+                sum.has_subtotal = true;
+                visit(reading);
+            }
         }
         if let Some(reading) = last.and_then(|(origin, write)| self.reading(origin, &write)) {
             sum.add(None);

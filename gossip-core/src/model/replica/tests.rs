@@ -242,7 +242,7 @@ fn an_integer_that_was_put_is_not_read_as_a_counter_until_a_replica_adds_to_it()
         assert_eq!(a.siblings(name).len(), 2);
     }
     assert_eq!(a.get(b"X").unwrap().expires_at, None);
-    assert_eq!(b.next_death(), None);
+    assert_eq!(b.next_expiry(), None);
     c.put_beside(at(120), &key("X"), Put::value(b"1", Policy::Merge));
     sync_from(&mut a, &c);
     assert_eq!(a.get(b"X").unwrap().total, Some(10_865));
@@ -282,11 +282,11 @@ fn values_expire_on_every_replica_and_stay_dead() {
     };
     a.put(at(1_000), &key("session"), session);
     sync_both(&mut a, &mut b);
-    assert_eq!(b.next_death(), Some(UnixTime::from_millis(1_100)));
+    assert_eq!(b.next_expiry(), Some(UnixTime::from_millis(1_100)));
     b.tick(UnixTime::from_millis(1_099));
     assert_eq!(get(&b, "session").unwrap(), "v");
     b.tick(UnixTime::from_millis(1_100));
-    assert_eq!((get(&b, "session"), b.next_death()), (None, None));
+    assert_eq!((get(&b, "session"), b.next_expiry()), (None, None));
     b.collect(Duration::ZERO);
     assert_eq!(b.writes(), 1, "one clock erases nothing");
     b.erase_expired(UnixTime::from_millis(1_100), 0);

@@ -48,7 +48,7 @@ pub struct Write<'a> {
     #[serde(serialize_with = "codec::bytes")]
     pub key: &'a [u8],
     /// The writer's hybrid logical clock timestamp: later than every one that it had seen, except
-    /// future ones.
+    /// future ones. Increments and writes with a TTL have the time by which reads decide expiry.
     #[serde(with = "fixed")]
     pub stamp: Stamp,
     /// The sequence number in the writer's log, starting at 1.
@@ -184,10 +184,7 @@ impl<'a> Write<'a> {
     /// Whether the write stands for several subtotals of a counter (rule M26).
     #[must_use]
     pub fn is_fold(&self) -> bool {
-        self.replaces == Replaces::Context
-            && self.policy == Policy::Merge
-            && self.lifetime.is_none()
-            && self.value.is_some()
+        self.replaces == Replaces::Context && self.policy == Policy::Merge && self.value.is_some()
     }
 
     /// The dots in the causal context. A fold has none, because the field holds its receipts.

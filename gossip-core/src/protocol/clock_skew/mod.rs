@@ -20,6 +20,10 @@ use voters::Voters;
 /// clocks disagree, every round renews samples, so a reachable peer replaces it in that time.
 const DOUBTFUL_SAMPLE_INTERVALS: u32 = 10;
 
+/// Samples are as old as their datagrams, so clocks that seem to differ by this much probably agree.
+#[cfg(feature = "map")]
+const USUAL_NETWORK_DELAY: Duration = Duration::from_millis(250);
+
 /// The estimate of how the local wall clock relates to the cluster's.
 #[derive(Debug, Default)]
 pub(crate) struct ClockSkew {
@@ -188,11 +192,21 @@ impl ClockSkew {
         )
     }
 
-    /// The time by which reads decide expiry: the local wall clock, or the median of the peers'
-    /// clocks if that is earlier.
+    /// The time by which TTLs begin and end (rule M4): the median of the peers' clocks, unless that
+    /// is close to the local one. A later median counts only within the allowed skew, and only if
+    /// it outvotes the local clock.
     #[cfg(feature = "map")]
     pub(crate) fn expiry_time(&self, env: &Env, members: &Members) -> UnixTime {
-        env.clock.wall(env.now).min(self.cluster_time(env, members))
+        let own = env.clock.wall(env.now);
+        let median = self.cluster_time(env, members);
+        let distance = Duration::from_millis(own.as_millis().abs_diff(median.as_millis()));
+        let is_credible = median < own
+            || (distance <= env.config.max_clock_skew && self.voters.count(env, members) > 1);
+        if is_credible && distance > USUAL_NETWORK_DELAY {
+            median
+        } else {
+            own
+        }
     }
 
     /// Whether this node has a recent reading of a peer's clock.

@@ -31,6 +31,22 @@ pub(super) enum Siblings<'a> {
     Keep(&'a Addition),
 }
 
+/// Whether a write, or any write of an atomic batch, may have a TTL.
+#[derive(Clone, Copy)]
+pub(super) enum Lifetime {
+    Endless,
+    Limited,
+}
+
+impl Lifetime {
+    pub(super) fn of<T>(ttls: impl IntoIterator<Item = Option<T>>) -> Self {
+        match ttls.into_iter().flatten().next() {
+            Some(_) => Self::Limited,
+            None => Self::Endless,
+        }
+    }
+}
+
 /// The value of a [`Command::Put`](crate::Command::Put), and how it is stored.
 #[derive(Clone, Copy)]
 pub(crate) struct NewValue<'a> {
@@ -328,7 +344,11 @@ impl SharedMap {
         if let Some(ttl) = puts.filter_map(|it| it.put.lifetime).min() {
             clocks.check_ttl(env, members, effects, Duration::from_millis(ttl))?;
         }
-        let next = effects.hlc.next(&env.clock, env.now);
+        let lifetime = match writes.first().map(|it| it.others) {
+            Some(Siblings::Keep(_)) => Lifetime::Limited,
+            _ => Lifetime::of(writes.iter().map(|it| it.put.lifetime)),
+        };
+        let next = self.next_stamp(env, effects, lifetime);
         let mut max_bytes = 0_usize;
         for &write in writes {
             let LocalWrite { put, others, .. } = write;
@@ -346,14 +366,35 @@ impl SharedMap {
             max_bytes,
             &CapacityForecast::default(),
         )?;
-        Ok(self.begin_write(env, effects))
+        Ok(self.begin_write(env, effects, lifetime))
+    }
+
+    /// The stamp that [`begin_write`](Self::begin_write) would return.
+    pub(super) fn next_stamp(&self, env: &Env, effects: &Effects, lifetime: Lifetime) -> Stamp {
+        let hybrid = effects.hlc.next(&env.clock, env.now);
+        match lifetime {
+            Lifetime::Endless => hybrid,
+            Lifetime::Limited => self.expiry_clock.next_stamp(env, &self.map, hybrid),
+        }
     }
 
     /// Prepares the own log for a write, and returns its stamp.
-    pub(super) fn begin_write(&mut self, env: &Env, effects: &mut Effects) -> Stamp {
+    pub(super) fn begin_write(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        lifetime: Lifetime,
+    ) -> Stamp {
         keep_own_log_open(env, effects, &mut self.map, OwnLog::Sound);
         debug_assert!(!self.map.is_outdated(), "other nodes accept the own log");
-        effects.hlc.tick(&env.clock, env.now)
+        let stamp = self.next_stamp(env, effects, lifetime);
+        let hybrid = effects.hlc.tick(&env.clock, env.now);
+        if stamp > hybrid {
+            // The expiry clock is within the allowed skew, so this is never refused.
+            let _ = effects.hlc.observe(&env.clock, env.now, stamp);
+        }
+        self.expiry_clock.on_write(stamp, hybrid);
+        stamp
     }
 
     fn write(

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::commands::{LocalWrite, Siblings};
+use super::commands::{Lifetime, LocalWrite, Siblings};
 use super::machine::SharedMap;
 use crate::api::command::CommandError;
 use crate::base::hlc::Stamp;
@@ -48,7 +48,8 @@ impl SharedMap {
         if let Some(ttl) = ttl {
             clocks.check_ttl(env, members, effects, ttl)?;
         }
-        let next = effects.hlc.next(&env.clock, env.now);
+        // Even an increment without a TTL may join a counter that expires.
+        let next = self.next_stamp(env, effects, Lifetime::Limited);
         let addition = self.plan_addition(next, key, (by, ttl))?;
         let write = LocalWrite {
             key,

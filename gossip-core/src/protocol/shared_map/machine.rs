@@ -16,6 +16,7 @@ use super::push::offers::Offers;
 use super::push::pauses::PushPauses;
 use super::push::repair::Repair;
 use super::reclaim::collection::Reclaim;
+use super::reclaim::expiry_clock::ExpiryClock;
 use super::reclaim::folding::Folding;
 use super::reclaim::orphans::Orphans;
 use super::reclaim::upkeep::Upkeep;
@@ -60,6 +61,7 @@ pub(crate) struct SharedMap {
     upkeep: Upkeep,
     folding: Folding,
     pub(super) reclaim: Reclaim,
+    pub(super) expiry_clock: ExpiryClock,
     pub(super) first_sync: FirstSync,
     pub(super) hand_over: MapHandOver,
     pub(super) waits: ReplicationWaits,
@@ -98,6 +100,7 @@ impl SharedMap {
             upkeep: Upkeep::default(),
             folding: Folding::default(),
             reclaim: Reclaim::default(),
+            expiry_clock: ExpiryClock::default(),
             first_sync: FirstSync::default(),
             hand_over: MapHandOver::default(),
             waits: ReplicationWaits::default(),
@@ -183,6 +186,31 @@ impl SharedMap {
         wall: UnixTime,
     ) {
         self.reclaim.quorum.on_peer_clock(env, members, peer, wall);
+        self.expiry_clock.on_clock_reading();
+    }
+
+    pub(crate) const fn on_wall_clock_set(&mut self) {
+        self.expiry_clock.on_clock_reading();
+    }
+
+    /// The time by which TTLs begin and end at `now`.
+    pub(crate) fn expiry_time(&self, env: &Env, now: Instant) -> UnixTime {
+        self.expiry_clock.time(env, &self.map, now)
+    }
+
+    /// Hides the values that have expired. Call this before a command, and at the end of each input.
+    pub(crate) fn hide_expired(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+    ) {
+        if self.expiry_clock.is_due(env, effects, &self.map) {
+            self.expiry_clock
+                .tick(env, members, clocks, effects, &mut self.map);
+            self.emit_changes(effects);
+        }
     }
 
     /// Whether expired values cannot be freed until the clocks of more peers confirm the expiry.
@@ -222,10 +250,13 @@ impl SharedMap {
         self.spread_soon(env, effects);
         self.sending.sessions.follow_deaths(&self.map);
         if self.is_synced() && members.is_learned && self.map.has_erased_values() {
-            self.reclaim.expiry_grace.on_round(env, members);
+            let uptime = self.reclaim.uptime(env);
+            self.reclaim.expiry_grace.on_round(env, members, uptime);
         } else {
             self.reclaim.expiry_grace.suspend();
         }
+        self.expiry_clock
+            .tick(env, members, clocks, effects, &mut self.map);
         self.reclaim
             .on_round(env, members, clocks, effects, &mut self.map);
         if !self.is_synced() {

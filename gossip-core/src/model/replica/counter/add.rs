@@ -1,11 +1,14 @@
 //! Increments: the next subtotal of this replica, with its base and its expiry (rules M29c, M30).
 
 use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 
+use super::fold::fingerprint;
 use super::marks::{Part, Progress, Remainder};
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy};
 use crate::base::origin::Origin;
+use crate::base::time::UnixTime;
 use crate::model::replica::local::put::{Overwrite, Put, encoded_size, max_size};
 use crate::model::replica::map::Map;
 use crate::model::replica::storage::slab::WriteSlot;
@@ -62,7 +65,70 @@ struct Start {
     rebase: Option<(u64, i64)>,
 }
 
+/// When the values of a counter expire, in Unix milliseconds.
+#[derive(Default)]
+struct Periods {
+    /// Whether any value never expires.
+    is_permanent: bool,
+    /// The expiries that a delete has ended. The values that still have them have raced with it.
+    ended: Vec<u64>,
+    /// The latest expiry of a value that is not among those.
+    current: Option<u64>,
+    /// The latest expiry of a value that is.
+    raced: Option<u64>,
+}
+
+impl Periods {
+    /// When an increment expires (rule M30). `new` is the end of its own TTL.
+    fn expiry(&self, own: Option<&Start>, new: Option<u64>) -> Option<u64> {
+        let raced = match own {
+            Some(own) if own.expiry.is_some_and(|at| self.ended.contains(&at)) => own.expiry,
+            Some(own) => return own.expiry,
+            None if self.is_permanent => return None,
+            None => self.raced,
+        };
+        self.current.or(new.map(|at| self.unused(at))).or(raced)
+    }
+
+    /// The expiry for a new period, which must not be mistaken for one that has ended.
+    fn unused(&self, mut at: u64) -> u64 {
+        while self.ended.contains(&at) && at < u64::MAX {
+            at = at.saturating_add(1);
+        }
+        at
+    }
+}
+
 impl Map {
+    fn periods(&self, first: WriteSlot, now: u64) -> Result<Periods, AddError> {
+        let mut periods = Periods {
+            ended: self.ended_expiries(first).collect(),
+            ..Periods::default()
+        };
+        let sum = self.visit_readable(first, &mut |part| {
+            let Some(at) = part.expires_at.map(UnixTime::as_millis) else {
+                periods.is_permanent = true;
+                return;
+            };
+            if at <= now {
+                return;
+            }
+            // The application has chosen the expiry of a start value, also if it restores an old one.
+            if periods.ended.contains(&at) && self.has_subtotal_or_fold(first, part.writer) {
+                periods.raced = periods.raced.max(Some(at));
+            } else {
+                periods.current = periods.current.max(Some(periods.unused(at)));
+            }
+        });
+        sum.saturated().ok_or(AddError::NoCounter)?;
+        Ok(periods)
+    }
+
+    fn has_subtotal_or_fold(&self, first: WriteSlot, writer: Origin) -> bool {
+        let mut writes = self.writes_of(first).filter(|(by, _)| *by == writer);
+        writes.any(|(_, it)| it.is_fold() || Part::of_subtotal(writer, &it).is_some())
+    }
+
     /// Works out the write of an increment at `stamp`. O(writes of the key).
     ///
     /// # Errors
@@ -76,26 +142,21 @@ impl Map {
         let now = stamp.time().as_millis();
         let version = self.known(self.own).saturating_add(1);
         let first = self.first_of(key.as_str().as_bytes());
-        let (mut is_permanent, mut latest_expiry) = (false, None);
-        if let Some(first) = first {
-            let sum = self.visit_readable(first, &mut |part| match part.expires_at {
-                Some(at) => latest_expiry = latest_expiry.max(Some(at.as_millis())),
-                None => is_permanent = true,
-            });
-            sum.saturated().ok_or(AddError::NoCounter)?;
-        }
-        if is_permanent && increment.lifetime.is_some() {
+        let periods = match first {
+            Some(first) => self.periods(first, now)?,
+            None => Periods::default(),
+        };
+        if periods.is_permanent && increment.lifetime.is_some() {
             return Err(AddError::NeverExpires);
         }
-        let start = first.and_then(|first| self.own_start(first, now));
-        let start = start.unwrap_or_else(|| {
-            let inherited = latest_expiry.filter(|at| *at > now && !is_permanent);
-            Start {
-                value: 0,
-                base: Progress::before(version),
-                expiry: inherited.or(increment.lifetime.map(|ttl| now.saturating_add(ttl))),
-                rebase: None,
-            }
+        let own = first.and_then(|first| self.own_start(first, now));
+        let new_expiry = increment.lifetime.map(|ttl| now.saturating_add(ttl));
+        let expiry = periods.expiry(own.as_ref(), new_expiry);
+        let start = own.unwrap_or(Start {
+            value: 0,
+            base: Progress::before(version),
+            expiry,
+            rebase: None,
         });
         let mut dots = first.map(|it| self.context_beside(it)).unwrap_or_default();
         dots.push(start.base.to_base_mark(self.own));
@@ -103,7 +164,7 @@ impl Map {
             increment,
             position: (stamp, self.own, version),
             subtotal: start.value.saturating_add(increment.by).to_string(),
-            lifetime: start.expiry.map(|at| at.saturating_sub(now)),
+            lifetime: expiry.map(|at| at.saturating_sub(now)),
             dots,
             rebase: start.rebase,
         })
@@ -148,12 +209,13 @@ impl Map {
             Some(write) if self.is_dead(&write) => return None,
             Some(write) => (Part::of(self.own, &write)?, write.dies_at()),
             // Peers that had removed this node may have folded its subtotal.
-            None => (self.folded_part(first, self.own)?, None),
+            None => self.folded_part(first, self.own)?,
         };
         if expiry.is_some_and(|at| at <= now) {
             return None;
         }
-        let (value, base, rebase) = match self.receipts_of(first).remainder_of(self.own, part) {
+        let receipts = self.receipts_of(first);
+        let (value, base, rebase) = match receipts.remainder_of(fingerprint(self.own), part) {
             Remainder::Nothing => return None,
             Remainder::Whole => {
                 let base = part.base.unwrap_or(Progress::before(part.version));

@@ -6,6 +6,7 @@
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
+use super::marks::{Part, Progress};
 use crate::base::codec;
 use crate::base::key_value::{Policy, parse_count};
 use crate::base::origin::Origin;
@@ -15,6 +16,8 @@ use crate::model::replica::write::{Replaces, Write};
 const DOT_DATA_BYTES: usize = 15;
 /// The rest of each dot: the top byte of its generation, and its version.
 const DOT_END: [u8; 2] = [0xff, 1];
+/// The end of a last dot that holds the base of the anchor. The bases of the receipts precede it.
+const BASES_END: [u8; 2] = [0xff, 2];
 const DOT_BYTES: usize = DOT_DATA_BYTES + DOT_END.len();
 
 /// The size of each number in the head, and of each receipt's label.
@@ -55,8 +58,8 @@ pub(super) const fn started(origin: Origin) -> u64 {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Receipt {
     pub(super) writer: Fingerprint,
-    pub(super) version: u64,
-    pub(super) value: i64,
+    /// Its base is unknown if the fold has no bases.
+    pub(super) part: Part,
     /// Whether the writer is known to have ended, so that no later subtotal is expected.
     pub(super) is_final: bool,
     /// The epochs since the receipt was made or became final.
@@ -69,6 +72,8 @@ pub(super) struct Head {
     /// The anchor of the first fold from which this one descends.
     pub(super) family: Fingerprint,
     pub(super) anchor: Fingerprint,
+    /// The version of the anchor's base, if known. Only a delete changes a base.
+    pub(super) anchor_base: Option<u64>,
     /// No folded writer, nor the anchor's, [`started`] later than this. Reads skip the later ones.
     pub(super) newest: u64,
     pub(super) epoch: u64,
@@ -97,7 +102,14 @@ impl Head {
             data.extend_from_slice(&bytes);
         }
         for receipt in receipts {
-            codec::append(&mut data, &(receipt.version, receipt.value));
+            codec::append(&mut data, &(receipt.part.version, receipt.part.value));
+        }
+        for Receipt { part, .. } in receipts {
+            let distance = part
+                .base
+                .map(|base| part.version.wrapping_sub(base.version));
+            let gross = part.base.map_or(0, |base| base.gross);
+            codec::append(&mut data, &(distance.unwrap_or(0), gross));
         }
         data.resize(data.len().next_multiple_of(DOT_DATA_BYTES), 0);
         let mut context = Vec::new();
@@ -105,6 +117,10 @@ impl Head {
             context.extend_from_slice(part);
             context.extend_from_slice(&DOT_END);
         }
+        let anchor_base = self.anchor_base.map_or(0, |it| it.saturating_add(1));
+        let [bytes @ .., _] = u128::from(anchor_base).to_le_bytes();
+        context.extend_from_slice(&bytes);
+        context.extend_from_slice(&BASES_END);
         context
     }
 }
@@ -114,6 +130,8 @@ impl Head {
 pub(super) struct Fold<'a> {
     /// The sum of the receipts, including the absorbed ones.
     pub(super) total: i64,
+    /// When it expires, like all of its subtotals, in Unix milliseconds.
+    pub(super) expiry: Option<u64>,
     context: &'a [u8],
 }
 
@@ -121,6 +139,7 @@ impl<'a> Fold<'a> {
     pub(super) fn of(write: &Write<'a>) -> Option<Self> {
         write.is_fold().then(|| Self {
             total: write.value.and_then(parse_count).unwrap_or(0),
+            expiry: write.dies_at(),
             context: write.context,
         })
     }
@@ -135,10 +154,18 @@ impl<'a> Fold<'a> {
         u64::from_le_bytes(bytes)
     }
 
+    /// The number in the last dot. `None` if the fold has no bases, as stored by release 0.12.0.
+    fn bases_word(&self) -> Option<u64> {
+        let dot = self.context.last_chunk::<DOT_BYTES>()?;
+        let word = dot.strip_suffix(&BASES_END)?.first_chunk()?;
+        Some(u64::from_le_bytes(*word))
+    }
+
     pub(super) fn head(&self) -> Head {
         Head {
             family: self.word(0),
             anchor: self.word(1),
+            anchor_base: self.bases_word().and_then(|it| it.checked_sub(1)),
             newest: self.word(2),
             epoch: self.word(3),
             epoch_began: self.word(4),
@@ -188,17 +215,31 @@ impl<'a> Fold<'a> {
             rest = after;
             receipts.push(Receipt {
                 writer,
-                version,
-                value,
+                part: Part {
+                    version,
+                    value,
+                    base: None,
+                },
                 is_final: label & FINAL_BIT != 0,
                 age: label & MAX_AGE,
             });
+        }
+        if self.bases_word().is_none() {
+            return receipts;
+        }
+        for Receipt { part, .. } in &mut receipts {
+            let Some(((distance, gross), after)) = codec::take::<(u64, i64)>(rest) else {
+                break;
+            };
+            rest = after;
+            let version = part.version.wrapping_sub(distance);
+            part.base = (distance > 0).then_some(Progress { version, gross });
         }
         receipts
     }
 }
 
-/// The value of a write that is one writer's subtotal (rule M3b).
+/// The value of a write that is one writer's subtotal, and never expires (rule M3b).
 pub(in crate::model::replica) fn subtotal_of(write: &Write<'_>) -> Option<i64> {
     let is_subtotal = write.policy == Policy::Merge
         && write.replaces == Replaces::Own
@@ -231,12 +272,14 @@ mod tests {
         ) {
             let receipts: Vec<_> = (parts.into_iter())
                 .map(|(writer, (version, value, is_final))| {
-                    Receipt { writer: writer << 4, version, value, is_final, age: version % 4 }
+                    let base = (version % 3 > 0).then_some(Progress { version: version / 2, gross: !value });
+                    let part = Part { version, value, base };
+                    Receipt { writer: writer << 4, part, is_final, age: version % 4 }
                 })
                 .collect();
-            let head = Head { family: 8, anchor: 16, newest: 3, epoch: 4, epoch_began: 5, members: 6 };
+            let head = Head { family: 8, anchor: 16, anchor_base: Some(7), newest: 3, epoch: 4, epoch_began: 5, members: 6 };
             let context = head.encode(&receipts);
-            let fold = Fold { total: 0, context: &context };
+            let fold = Fold { total: 0, expiry: None, context: &context };
             prop_assert_eq!((fold.head(), &fold.receipts()), (head, &receipts));
             prop_assert!(receipts.iter().all(|it| fold.lists(it.writer) && !fold.lists(it.writer | 8)));
             // A short context would be copied into the write that replaces the fold.
@@ -248,7 +291,7 @@ mod tests {
 
         #[test]
         fn a_malformed_fold_has_sorted_receipts_within_its_size(context: Vec<u8>) {
-            let receipts = Fold { total: 0, context: &context }.receipts();
+            let receipts = Fold { total: 0, expiry: None, context: &context }.receipts();
             prop_assert!(receipts.is_sorted_by(|a, b| a.writer < b.writer));
             prop_assert!(receipts.len() * WORD_BYTES <= context.len());
         }

@@ -1,4 +1,4 @@
-//! The encoding of bases and delete receipts (rule M29).
+//! The encoding of bases, delete receipts and ended expiries (rules M29, M30).
 //!
 //! Each is one *mark*: a dot in a write's context whose generation no clock reaches. A mark
 //! replaces nothing. It names its writer, so it keeps its meaning if another write copies it.
@@ -18,6 +18,7 @@ const MARK_BITS: u64 = 0xff << 56;
 /// The lowest bits of that generation, below the writer's fingerprint.
 const BASE_KIND: u64 = 0;
 const RECEIPT_KIND: u64 = 1;
+const ENDED_KIND: u64 = 2;
 
 /// The bits of a receipt's version field that hold its hour.
 const HOUR_BITS: u32 = 16;
@@ -36,6 +37,11 @@ pub struct ReceiptLimits {
 }
 
 impl ReceiptLimits {
+    pub(super) const NONE: Self = Self {
+        max_age: Duration::ZERO,
+        max_count: 0,
+    };
+
     pub(in crate::model::replica) const UNLIMITED: Self = Self {
         max_age: Duration::MAX,
         max_count: usize::MAX,
@@ -130,6 +136,16 @@ pub(super) fn receipts_in(context: &[u8]) -> impl Iterator<Item = DeleteReceipt>
     })
 }
 
+/// The mark by which a reset ends the period that would have expired at this Unix millisecond.
+pub(super) const fn ended_mark(expiry: u64) -> Dot {
+    (mark_origin(0, ENDED_KIND, expiry.cast_signed()), 1)
+}
+
+/// The ended expiries in a context.
+pub(super) fn ended_in(context: &[u8]) -> impl Iterator<Item = u64> {
+    marks(context, ENDED_KIND).map(|(_, expiry, _)| expiry.cast_unsigned())
+}
+
 /// The base of a subtotal that `writer` has written.
 pub(in crate::model::replica) fn base_of(writer: Origin, write: &Write<'_>) -> Option<Progress> {
     let writer = fingerprint(writer);
@@ -150,7 +166,7 @@ impl Write<'_> {
 }
 
 /// One writer's share of a counter: its subtotal, or a start value that it has put.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Part {
     pub(super) version: u64,
     /// What the writer has added after its base.
@@ -175,6 +191,11 @@ impl Part {
             value: parse_count(write.value.filter(|_| is_part)?)?,
             base: base_of(writer, write),
         })
+    }
+
+    /// As [`Part::of`], unless the write is a start value.
+    pub(super) fn of_subtotal(writer: Origin, write: &Write<'_>) -> Option<Self> {
+        Self::of(writer, write).filter(|it| write.lifetime.is_none() || it.base.is_some())
     }
 
     pub(super) fn progress(self) -> Progress {

@@ -5,8 +5,8 @@
 //! one, so that two folds of the same subtotal count it once, and a later subtotal of the same
 //! writer counts instead of it. Old receipts are absorbed: only their sum remains.
 //!
-//! A fold leaves one subtotal in place, its **anchor**, and counts only while that exists. A delete
-//! that is concurrent with the fold removes the anchor, so folding never undoes a delete.
+//! A fold leaves one subtotal in place, its **anchor**, which a concurrent delete removes. Only what
+//! that delete has not seen then counts, so folding never undoes a delete.
 //!
 //! - `add` writes subtotals.
 //! - `resets` deletes them, and `marks` is the encoding of what that needs.

@@ -8,10 +8,12 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use smallvec::SmallVec;
+
 use super::fold::{
-    Fingerprint, Fold, Head, MAX_AGE, NO_ANCHOR, Receipt, fingerprint, mix, started, subtotal_of,
+    Fingerprint, Fold, Head, MAX_AGE, NO_ANCHOR, Receipt, fingerprint, mix, started,
 };
-use super::marks::{Remainder, base_of};
+use super::marks::{Part, Remainder};
 use super::tally::Tally;
 use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, NodeId};
@@ -65,6 +67,8 @@ pub struct FoldRules {
     pub now: UnixTime,
     /// What the state of the cluster allows.
     pub permit: FoldPermit,
+    /// What it allows for subtotals that expire.
+    pub expiring_permit: FoldPermit,
     /// The number of live members.
     pub members: usize,
     /// The number of members that are known to have left, and so are not behind a partition.
@@ -123,6 +127,8 @@ struct Plan {
     replaced: Vec<WriteSlot>,
     /// The total and context of the new fold. `None` if the replaced folds do not count.
     fold: Option<(i64, Vec<u8>)>,
+    /// When the replaced writes expire, in Unix milliseconds.
+    expiry: Option<u64>,
 }
 
 impl FoldPass {
@@ -201,6 +207,7 @@ impl FoldPass {
         let anchor = (departed.iter()).min_by_key(|it| (!it.receipt.is_final, it.stamp, it.origin));
         if let Some(anchor) = anchor.filter(|_| tally.head.anchor == NO_ANCHOR) {
             tally.head.anchor = anchor.receipt.writer;
+            tally.head.anchor_base = anchor.receipt.part.base.map(|it| it.version);
         }
         if tally.head.family == NO_ANCHOR {
             tally.head.family = tally.head.anchor;
@@ -225,7 +232,7 @@ impl FoldPass {
             receipt.age = receipt.age.saturating_add(1).min(MAX_AGE);
             let is_absorbed = receipt.is_final && receipt.age == MAX_AGE;
             if is_absorbed {
-                tally.absorbed = tally.absorbed.saturating_add(receipt.value.into());
+                tally.absorbed = tally.absorbed.saturating_add(receipt.part.value.into());
             }
             !is_absorbed
         });
@@ -313,8 +320,34 @@ impl Map {
         true
     }
 
-    /// Decides what to do with the key whose writes start at `first`.
+    /// Decides what to do with the key whose writes start at `first`. A pass changes the writes of
+    /// one expiry.
     fn plan(&self, pass: &FoldPass, first: WriteSlot, budget: &mut Budget) -> Option<Plan> {
+        let mut parts = SmallVec::<(Option<u64>, bool), 8>::new();
+        for (_, write) in self.writes_of(first) {
+            budget.spend(LOOKUP_COST);
+            if write.policy == Policy::Merge && !self.is_dead(&write) {
+                parts.push((write.dies_at(), write.is_fold()));
+            }
+        }
+        parts.sort_unstable();
+        parts.chunk_by(|a, b| a.0 == b.0).find_map(|alike| {
+            let &(expiry, has_fold) = alike.last()?;
+            if !has_fold && alike.len() < pass.rules.min_subtotals {
+                return None;
+            }
+            self.plan_expiry(pass, first, expiry, budget)
+        })
+    }
+
+    /// Decides what to do with those writes of a key that have this expiry.
+    fn plan_expiry(
+        &self,
+        pass: &FoldPass,
+        first: WriteSlot,
+        expiry: Option<u64>,
+        budget: &mut Budget,
+    ) -> Option<Plan> {
         let rules = &pass.rules;
         let (mut replaced, mut departed) = (Vec::new(), Vec::new());
         let (mut present, mut needs_repair) = (0_usize, false);
@@ -322,23 +355,25 @@ impl Map {
         for (slot, held) in self.writes.siblings(first) {
             budget.spend(LOOKUP_COST);
             let (origin, write) = (self.origin_of(held)?, held.write());
+            if write.dies_at() != expiry {
+                continue;
+            }
             if let Some(fold) = Fold::of(&write) {
                 budget.spend(write_cost(held.bytes.len()).saturating_mul(LOOKUP_COST));
                 needs_repair = !replaced.is_empty() || !self.is_intact(first, &fold);
                 replaced.push(slot);
-            } else if let Some(value) = subtotal_of(&write) {
+            } else if let Some(part) = Part::of_subtotal(origin, &write) {
                 let (writer, stamp) = (fingerprint(origin), write.stamp);
                 let kind = pass.writer(writer).unwrap_or(Writer::Present);
-                // A fold records the value, which must be the gross sum that deletes refer to.
-                let has_raced_delete = receipts.remainder(origin, &write) != Remainder::Whole
-                    || base_of(origin, &write).is_some_and(|base| base.gross != 0);
+                // Release 0.12.0 takes a folded value for the gross sum that deletes refer to.
+                let has_raced_delete = receipts.remainder_of(writer, part) != Remainder::Whole
+                    || part.base.is_some_and(|base| base.gross != 0);
                 if kind == Writer::Present || has_raced_delete {
                     present = present.saturating_add(1);
                 } else if rules.has_passed(rules.settled_after, stamp.time().as_millis()) {
                     let receipt = Receipt {
                         writer,
-                        version: write.version,
-                        value,
+                        part,
                         is_final: kind == Writer::Ended,
                         age: 0,
                     };
@@ -358,11 +393,15 @@ impl Map {
                 ..Head::default()
             };
             Tally::new(pass.log, head)
-        } else if let Some(tally) = self.tally(first) {
+        } else if let Some(tally) = self.tally(first, expiry) {
             tally
         } else {
             let fold = None;
-            return Some(Plan { replaced, fold });
+            return Some(Plan {
+                replaced,
+                fold,
+                expiry,
+            });
         };
         departed.retain(|it| it.receipt.writer != tally.head.anchor);
         // Each fold is sent to every member, so it must be worth its size.
@@ -372,7 +411,8 @@ impl Map {
         let ends_epoch = pass.ends_epoch(&tally);
         let has_capacity = tally.receipts.len() < MAX_RECEIPTS;
         let is_due = ends_epoch || has_capacity && departed.len() >= worthwhile;
-        if is_due && rules.permit == FoldPermit::All && pass.may_fold(&tally.head, &departed) {
+        let permit = expiry.map_or(rules.permit, |_| rules.expiring_permit);
+        if is_due && permit == FoldPermit::All && pass.may_fold(&tally.head, &departed) {
             pass.finalise(&mut tally);
             replaced.append(&mut pass.extend(&mut tally, &departed));
             if ends_epoch {
@@ -386,7 +426,11 @@ impl Map {
         }
         let total = i64::try_from(tally.total()).ok()?;
         let fold = Some((total, tally.head.encode(&tally.receipts)));
-        (!replaced.is_empty()).then_some(Plan { replaced, fold })
+        (!replaced.is_empty()).then_some(Plan {
+            replaced,
+            fold,
+            expiry,
+        })
     }
 
     /// Carries out a plan as the next version of a log. The total stays, so there is no event.
@@ -404,7 +448,9 @@ impl Map {
                 version,
                 policy: Policy::Merge,
                 replaces: Replaces::Context,
-                lifetime: None,
+                lifetime: plan
+                    .expiry
+                    .map(|at| at.saturating_sub(stamp.time().as_millis())),
                 value: Some(total.as_bytes()),
                 context,
             };

@@ -4,21 +4,13 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::fold::fingerprint;
-use super::marks::{HOUR_MS, Remainder, receipts_in};
+use super::marks::{DeleteReceipt, HOUR_MS, Remainder, receipts_in};
 use super::resets::Receipts;
 use crate::base::hlc::Stamp;
 use crate::base::origin::Origin;
 use crate::model::replica::map::Map;
 use crate::model::replica::storage::slab::WriteSlot;
 use crate::model::replica::write::{DotList, Replaces, Write};
-
-/// Why a tombstone is collected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::model::replica) enum Collection {
-    Due,
-    /// Memory is short.
-    Early,
-}
 
 /// What must be written before a reset goes.
 struct Renewal {
@@ -27,18 +19,14 @@ struct Renewal {
     stamp: Stamp,
     /// The subtotals of which its receipts leave nothing.
     deleted: DotList,
-    /// The receipts that leave a part of a subtotal.
+    /// The receipts that leave a part of a subtotal, or change what a fold counts.
     receipts: Receipts,
 }
 
 impl Map {
     /// Saves what is still needed of the tombstone in `slot`. Returns whether it may be collected.
-    pub(in crate::model::replica) fn renew_receipts(
-        &mut self,
-        slot: WriteSlot,
-        collection: Collection,
-    ) -> bool {
-        let Some(renewal) = self.renewal_of(slot, collection) else {
+    pub(in crate::model::replica) fn renew_receipts(&mut self, slot: WriteSlot) -> bool {
+        let Some(renewal) = self.renewal_of(slot) else {
             return true;
         };
         if self.is_outdated() {
@@ -52,14 +40,24 @@ impl Map {
             self.append_merge_delete(stamp, &renewal.key, Replaces::Context, &renewal.deleted);
         }
         if !renewal.receipts.is_empty() {
-            self.remind(stamp, &renewal.key, &renewal.receipts);
+            let marks = renewal.receipts.marks().collect();
+            self.append_merge_delete(stamp, &renewal.key, Replaces::Context, &marks);
         }
         true
     }
 
-    /// `None` unless the write in `slot` is a reset that reduces a held subtotal, with a receipt
-    /// that no younger reset has.
-    fn renewal_of(&self, slot: WriteSlot, collection: Collection) -> Option<Renewal> {
+    /// Whether collecting a reminder would only repeat it, although it is less than an hour old.
+    /// That frees no memory, and would never end while memory is short.
+    pub(in crate::model::replica) fn is_needed_young_reminder(&self, slot: WriteSlot) -> bool {
+        self.renewal_of(slot).is_some_and(|renewal| {
+            let written = renewal.stamp.time().as_millis();
+            !renewal.receipts.is_empty() && self.wall.as_millis().saturating_sub(written) < HOUR_MS
+        })
+    }
+
+    /// `None` unless the write in `slot` is a reset that reduces a held subtotal or fold, with a
+    /// receipt that no younger reset has.
+    fn renewal_of(&self, slot: WriteSlot) -> Option<Renewal> {
         let reset = Some(self.writes.get(slot)?.write()).filter(Write::is_reset)?;
         let first = self.first_of(reset.key)?;
         // Another replica may rely on this reset, so this one must not rely on an older one.
@@ -71,17 +69,15 @@ impl Map {
         let deleted = self.context_of(first, Replaces::Context, |origin, write| {
             needed.remainder(origin, write) == Remainder::Nothing
         });
-        let age_ms = (self.wall.as_millis()).saturating_sub(reset.stamp.time().as_millis());
-        let is_young_reminder = reset.replaces == Replaces::Context && age_ms < HOUR_MS;
-        // Renewing these too would free no memory.
-        let receipts = if collection == Collection::Early && is_young_reminder {
-            Receipts::default()
-        } else {
-            let reduced = self.partly_deleted(first, &needed);
-            reduced
-                .filter_map(|it| needed.of_writer(fingerprint(it)))
-                .collect()
-        };
+        let reduced = self.partly_deleted(first, &needed).map(fingerprint);
+        let mut receipts: Vec<_> = reduced.filter_map(|it| needed.of_writer(it)).collect();
+        for fold in self.folds_of(first).filter(|it| !self.is_intact(first, it)) {
+            // The next pass repairs it, and needs no receipts after that.
+            let anchor = fold.head().anchor;
+            let is_concerned = |it: &DeleteReceipt| it.writer == anchor || fold.lists(it.writer);
+            receipts.extend(needed.iter().filter(is_concerned));
+        }
+        let receipts = Receipts::from_iter(receipts);
         (!deleted.is_empty() || !receipts.is_empty()).then(|| Renewal {
             key: reset.key.to_vec(),
             stamp: reset.stamp,

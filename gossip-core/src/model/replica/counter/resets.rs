@@ -8,12 +8,14 @@
 //! - Only a reset replaces a reset, and it inherits the recent receipts.
 //! - A receipt that still reduces a held subtotal outlives its reset, in a [reminder](super::reminders).
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use super::fold::{Fingerprint, Fold, fingerprint};
 use super::marks::{
-    DeleteReceipt, HOUR_MS, Part, Progress, ReceiptLimits, Remainder, hour_of, receipts_in,
+    DeleteReceipt, HOUR_MS, Part, ReceiptLimits, Remainder, ended_in, ended_mark, hour_of,
+    receipts_in,
 };
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy};
@@ -23,6 +25,10 @@ use crate::model::replica::local::put::Put;
 use crate::model::replica::map::Map;
 use crate::model::replica::storage::slab::WriteSlot;
 use crate::model::replica::write::{CausalContext, DotList, Replaces, Write};
+
+/// How many ended expiries a reset takes over from earlier ones. A counter may be deleted many times
+/// within its TTL.
+const MAX_INHERITED_EXPIRIES: usize = 8;
 
 /// The latest receipt of each writer, sorted by writer.
 #[derive(Debug, Default)]
@@ -53,8 +59,12 @@ impl Receipts {
             .is_some_and(|it| it.seen.version >= receipt.seen.version)
     }
 
-    pub(super) fn remainder_of(&self, writer: Origin, part: Part) -> Remainder {
-        let receipt = self.of_writer(fingerprint(writer));
+    pub(super) fn iter(&self) -> impl Iterator<Item = DeleteReceipt> {
+        self.0.iter().copied()
+    }
+
+    pub(super) fn remainder_of(&self, writer: Fingerprint, part: Part) -> Remainder {
+        let receipt = self.of_writer(writer);
         receipt.map_or(Remainder::Whole, |it| part.remainder(it.seen))
     }
 
@@ -67,10 +77,28 @@ impl Receipts {
         if self.is_empty() {
             return Remainder::Whole;
         }
-        Part::of(writer, write).map_or(Remainder::Whole, |it| self.remainder_of(writer, it))
+        let part = Part::of(writer, write);
+        part.map_or(Remainder::Whole, |it| {
+            self.remainder_of(fingerprint(writer), it)
+        })
     }
 
-    fn marks(&self) -> impl Iterator<Item = (Origin, u64)> {
+    /// Adds the `earlier` receipts that are within the limits, or that go beyond one of these.
+    fn inherit(mut self, earlier: Self, hour: u16, limits: ReceiptLimits) -> Self {
+        // Hours are counted at their boundaries, so a receipt may seem one older than it is.
+        let max_age = millis(limits.max_age).div_ceil(HOUR_MS);
+        let mut inherited = earlier.0;
+        inherited.retain(|it| match self.of_writer(it.writer) {
+            Some(_) => !self.includes(it),
+            None => u64::from(it.age(hour)) <= max_age,
+        });
+        inherited.sort_unstable_by_key(|it| (it.age(hour), it.writer));
+        inherited.truncate(limits.max_count);
+        self.0.append(&mut inherited);
+        self.0.into_iter().collect()
+    }
+
+    pub(super) fn marks(&self) -> impl Iterator<Item = (Origin, u64)> {
         self.0.iter().map(|it| it.to_mark())
     }
 }
@@ -98,38 +126,40 @@ impl Map {
         resets.flat_map(|it| receipts_in(it.context)).collect()
     }
 
+    /// The expiries that the resets of a key have ended (rule M30).
+    pub(super) fn ended_expiries(&self, first: WriteSlot) -> impl Iterator<Item = u64> {
+        self.resets_of(first).flat_map(|it| ended_in(it.context))
+    }
+
+    /// The expiries that a delete at `now` ends, or inherits.
+    fn expiries_to_end(&self, first: WriteSlot, now: u64) -> BTreeSet<u64> {
+        let mut ended: BTreeSet<u64> = self.ended_expiries(first).collect();
+        while ended.len() > MAX_INHERITED_EXPIRIES {
+            ended.pop_first();
+        }
+        let values = self.writes_of(first).filter(|(_, it)| it.value.is_some());
+        ended.extend(values.filter_map(|(_, it)| it.dies_at()));
+        ended.split_off(&now)
+    }
+
     /// The receipts of a delete that is made in this hour (rule M29a).
     fn observed(&self, first: WriteSlot, hour: u16, limits: ReceiptLimits) -> Receipts {
-        let (mut replaced, mut others) = (Vec::new(), Vec::new());
+        let receipt = |writer, part: Part| DeleteReceipt {
+            writer,
+            seen: part.progress(),
+            hour,
+        };
+        let mut replaced = Vec::new();
         for (origin, write) in self.writes_of(first) {
             if let Some(part) = Part::of(origin, &write) {
-                let (writer, seen) = (fingerprint(origin), part.progress());
-                replaced.push(DeleteReceipt { writer, seen, hour });
+                replaced.push(receipt(fingerprint(origin), part));
             } else if let Some(fold) = Fold::of(&write) {
-                // Only subtotals whose value is their gross sum are folded.
-                others.extend(fold.receipts().into_iter().map(|it| DeleteReceipt {
-                    writer: it.writer,
-                    seen: Progress {
-                        version: it.version,
-                        gross: it.value,
-                    },
-                    hour,
-                }));
+                let folded = fold.receipts().into_iter();
+                replaced.extend(folded.map(|it| receipt(it.writer, it.part)));
             }
         }
         let replaced = Receipts::from_iter(replaced);
-        // Hours are counted at their boundaries, so a receipt may seem one older than it is.
-        let max_age = millis(limits.max_age).div_ceil(HOUR_MS);
-        let mut inherited = self.receipts_of(first).0;
-        inherited.retain(|it| {
-            u64::from(it.age(hour)) <= max_age || replaced.of_writer(it.writer).is_some()
-        });
-        others.extend(inherited);
-        let mut others = Receipts::from_iter(others).0;
-        others.retain(|it| !replaced.includes(it));
-        others.sort_unstable_by_key(|it| (it.age(hour), it.writer));
-        others.truncate(limits.max_count);
-        replaced.0.into_iter().chain(others).collect()
+        replaced.inherit(self.receipts_of(first), hour, limits)
     }
 
     /// Writes a reset if the key whose writes start at `first` is a counter. Returns its version.
@@ -149,6 +179,8 @@ impl Map {
         let receipts = self.observed(first, hour_of(stamp.time()), self.receipt_limits);
         let mut dots = self.context_of(first, Replaces::Own, |_, _| true);
         dots.extend(receipts.marks());
+        let ended = self.expiries_to_end(first, self.wall.as_millis());
+        dots.extend(ended.into_iter().map(ended_mark));
         let key = self.writes.get(first)?.key().to_vec();
         Some(self.append_merge_delete(stamp, &key, Replaces::Own, &dots))
     }
@@ -172,11 +204,6 @@ impl Map {
     ) -> u64 {
         let key = (key, self.writes.find(key));
         self.append(stamp, key, Put::delete(Policy::Merge), replaces, dots, None)
-    }
-
-    /// Writes a reminder: a reset that replaces nothing.
-    pub(super) fn remind(&mut self, stamp: Stamp, key: &[u8], receipts: &Receipts) -> u64 {
-        self.append_merge_delete(stamp, key, Replaces::Context, &receipts.marks().collect())
     }
 
     /// The receipts that a delete of a counter would have, for an export. Empty if there are none.
@@ -204,7 +231,8 @@ impl Map {
     }
 
     /// Removes from a counter what an export has seen, now and whenever it arrives (rule M29e).
-    /// Does nothing if the replica already has all of that. Returns the version that it has written.
+    /// Does nothing if the replica already has all of that. Otherwise it replaces the key's earlier
+    /// reminders, and returns the version that it has written.
     pub(crate) fn import_receipts(
         &mut self,
         stamp: Stamp,
@@ -216,9 +244,28 @@ impl Map {
         }
         let (key, hour) = (key.as_str().as_bytes(), hour_of(stamp.time()));
         let receipts = receipts_in(exported).map(|it| DeleteReceipt { hour, ..it });
+        let mut receipts: Receipts = receipts.collect();
         self.move_retiring_key(key);
-        Some(self.remind(stamp, key, &receipts.collect()))
+        let mut dots = DotList::new();
+        if let Some(first) = self.first_of(key) {
+            let reminders = self.resets_of(first).filter(is_reminder);
+            let earlier: Receipts = reminders.flat_map(|it| receipts_in(it.context)).collect();
+            // These are still in use, however old they are.
+            let observed = self.observed(first, hour, ReceiptLimits::NONE);
+            let used = earlier
+                .iter()
+                .filter(|it| observed.of_writer(it.writer).is_some());
+            receipts = receipts.iter().chain(used).collect();
+            receipts = receipts.inherit(earlier, hour, self.receipt_limits);
+            dots = self.context_of(first, Replaces::Context, |_, it| is_reminder(it));
+        }
+        dots.extend(receipts.marks());
+        Some(self.append_merge_delete(stamp, key, Replaces::Context, &dots))
     }
+}
+
+fn is_reminder(write: &Write<'_>) -> bool {
+    write.is_reset() && write.replaces == Replaces::Context
 }
 
 /// Whether these bytes can be the result of [`Map::export_receipts`].

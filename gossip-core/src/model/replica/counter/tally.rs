@@ -2,10 +2,9 @@
 
 use alloc::vec::Vec;
 
-use super::fold::{
-    Fingerprint, Fold, Head, MAX_AGE, NO_ANCHOR, Receipt, fingerprint, started, subtotal_of,
-};
+use super::fold::{Fingerprint, Fold, Head, MAX_AGE, NO_ANCHOR, Receipt, fingerprint, started};
 use super::marks::{Part, Remainder};
+use super::resets::Receipts;
 use crate::base::origin::Origin;
 use crate::model::replica::map::Map;
 use crate::model::replica::storage::slab::WriteSlot;
@@ -15,7 +14,7 @@ use crate::model::replica::write::Write;
 /// take turns and each fold replaces all that it has seen, so there are rarely even two.
 const MAX_FOLDS: usize = 64;
 
-/// The folds of a key, combined into one.
+/// The folds of a key that have the same expiry, combined into one.
 #[derive(Debug)]
 pub(super) struct Tally {
     /// The writer of the fold with the highest epoch among those that count.
@@ -28,7 +27,7 @@ pub(super) struct Tally {
 }
 
 fn sum(receipts: &[Receipt]) -> i128 {
-    receipts.iter().map(|it| i128::from(it.value)).sum()
+    receipts.iter().map(|it| i128::from(it.part.value)).sum()
 }
 
 fn position(receipts: &[Receipt], writer: Fingerprint) -> Result<usize, usize> {
@@ -39,10 +38,44 @@ fn find(receipts: &[Receipt], writer: Fingerprint) -> Option<Receipt> {
     receipts.get(position(receipts, writer).ok()?).copied()
 }
 
+/// Orders the records of one writer. A later base reflects a later delete.
+fn progress(part: Part) -> (u64, u64) {
+    let base = part.base.map_or(0, |it| it.version.saturating_add(1));
+    (part.version, base)
+}
+
 /// Whether two folds have a common history, so that their epochs are comparable.
 fn are_related(one: &Fold<'_>, other: &Fold<'_>) -> bool {
     let (head, other_head) = (one.head(), other.head());
     head.family == other_head.family || one.lists(other_head.anchor) || other.lists(head.anchor)
+}
+
+/// Whether no delete has reached the anchor of a fold, whose writer now has this `part`.
+fn is_whole_anchor(head: &Head, part: Part, deletes: &Receipts) -> bool {
+    let bases = head.anchor_base.zip(part.base);
+    bases.is_none_or(|(then, now)| then == now.version)
+        && deletes.remainder_of(head.anchor, part) == Remainder::Whole
+}
+
+/// Whether the delete that has removed the anchor of a fold is still held. Its receipts then show
+/// how much of the fold it has seen.
+fn is_delete_held(head: &Head, deletes: &Receipts) -> bool {
+    let receipt = deletes.of_writer(head.anchor);
+    receipt.is_some_and(|it| head.anchor_base.is_none_or(|base| it.seen.version > base))
+}
+
+/// What deletes leave of a receipt.
+fn reduced(receipt: Receipt, deletes: &Receipts) -> Option<Receipt> {
+    let part = match deletes.remainder_of(receipt.writer, receipt.part) {
+        Remainder::Whole => receipt.part,
+        Remainder::After(seen, value) => Part {
+            version: receipt.part.version,
+            value,
+            base: Some(seen),
+        },
+        Remainder::Nothing => return None,
+    };
+    Some(Receipt { part, ..receipt })
 }
 
 impl Tally {
@@ -55,29 +88,41 @@ impl Tally {
         }
     }
 
-    /// Combines folds, given in descending order of epoch. `unfolded` are the sorted writers of the
-    /// key's subtotals, and `reduced` those whose subtotal a delete has reduced. `None` if
-    /// the key was deleted or overwritten concurrently with all folds.
+    /// Combines folds, given in descending order of epoch. `subtotals` are those of the key, sorted
+    /// by writer. `None` if deletes that were concurrent with all folds have left nothing of them.
     fn of(
         folds: &[(Origin, Fold<'_>)],
-        unfolded: &[Fingerprint],
-        reduced: &[Fingerprint],
+        subtotals: &[(Fingerprint, Part)],
+        deletes: &Receipts,
     ) -> Option<Self> {
-        let is_unfolded = |writer| unfolded.binary_search(&writer).is_ok();
-        let is_whole = |writer| is_unfolded(writer) && !reduced.contains(&writer);
-        let exists = |anchor| anchor == NO_ANCHOR || is_whole(anchor);
+        let subtotal = |writer| {
+            let at = subtotals.binary_search_by_key(&writer, |(it, _)| *it);
+            subtotals.get(at.ok()?).map(|(_, part)| *part)
+        };
+        let is_whole = |head: &Head| {
+            subtotal(head.anchor).is_some_and(|it| is_whole_anchor(head, it, deletes))
+        };
+        let exists = |head: &Head| head.anchor == NO_ANCHOR || is_whole(head);
         // Concurrent first folds can choose different anchors, and fold each other's.
         let listing = |writer| folds.iter().filter(move |(_, it)| it.lists(writer));
-        let (mut combined, mut leaders) = (None, Vec::new());
+        let (mut combined, mut leaders, mut deleted) = (None, Vec::new(), Vec::new());
         for (origin, fold) in folds {
             let head = fold.head();
             // A deleted fold must not revive another. Its anchor is missing too if this fold has
             // absorbed it.
             let supports = |(_, other): &(Origin, Fold<'_>)| {
-                let anchor = other.head().anchor;
-                head.epoch >= MAX_AGE || exists(anchor) || listing(anchor).next().is_some()
+                let other_head = other.head();
+                let is_other_anchored = head.epoch >= MAX_AGE
+                    || exists(&other_head)
+                    || listing(other_head.anchor).next().is_some();
+                let anchor = find(&other.receipts(), head.anchor);
+                is_other_anchored
+                    && anchor.is_some_and(|it| is_whole_anchor(&head, it.part, deletes))
             };
-            if !exists(head.anchor) && !listing(head.anchor).any(supports) {
+            if !exists(&head) && !listing(head.anchor).any(supports) {
+                if is_delete_held(&head, deletes) {
+                    deleted.push((*origin, fold));
+                }
                 continue;
             }
             let tally = combined.get_or_insert_with(|| Self::new(*origin, head));
@@ -90,7 +135,7 @@ impl Tally {
                     if age < MAX_AGE {
                         tally.add(Receipt { age, ..receipt });
                     } else if find(&tally.receipts, receipt.writer)
-                        .is_some_and(|it| it.version < receipt.version)
+                        .is_some_and(|it| it.part.version < receipt.part.version)
                     {
                         tally.add(Receipt { age: 0, ..receipt });
                     }
@@ -108,18 +153,38 @@ impl Tally {
                 }
             }
         }
+        let is_anchored = combined.is_some();
+        for (origin, fold) in deleted {
+            // What it has absorbed is too old to have escaped the delete. The rest starts anew.
+            let head = Head {
+                epoch_began: fold.head().epoch_began,
+                members: fold.head().members,
+                ..Head::default()
+            };
+            let tally = combined.get_or_insert_with(|| Self::new(origin, head));
+            for receipt in fold.receipts() {
+                tally.add(Receipt { age: 0, ..receipt });
+            }
+        }
         let mut tally = combined?;
-        tally.receipts.retain(|it| !is_unfolded(it.writer));
+        tally.receipts = (tally.receipts.into_iter())
+            .filter(|it| subtotal(it.writer).is_none())
+            .filter_map(|it| reduced(it, deletes))
+            .collect();
+        if !is_anchored && tally.receipts.is_empty() {
+            return None;
+        }
         let heads = || folds.iter().map(|(_, fold)| fold.head());
         tally.head.newest = heads().map(|it| it.newest).max()?;
-        let anchor = heads().map(|it| it.anchor).find(|it| is_whole(*it));
-        tally.head.anchor = anchor.unwrap_or(NO_ANCHOR);
+        let anchored = heads().find(is_whole).unwrap_or_default();
+        tally.head.anchor = anchored.anchor;
+        tally.head.anchor_base = anchored.anchor_base;
         Some(tally)
     }
 
     /// Adds a receipt, unless there is a more advanced one of the same writer.
     pub(super) fn add(&mut self, receipt: Receipt) {
-        let rank = |it: &Receipt| (it.version, it.is_final, it.age);
+        let rank = |it: &Receipt| (progress(it.part), it.is_final, it.age);
         match position(&self.receipts, receipt.writer) {
             Ok(at) => {
                 let older = self.receipts.get_mut(at);
@@ -137,50 +202,56 @@ impl Tally {
 }
 
 impl Map {
-    /// Combines the folds of the key whose writes start at `first`. `None` if none counts.
-    pub(super) fn tally(&self, first: WriteSlot) -> Option<Tally> {
-        let (mut folds, mut unfolded, mut reduced) = (Vec::new(), Vec::new(), Vec::new());
-        let receipts = self.receipts_of(first);
+    /// The folds of the key whose writes start at `first` that have not expired.
+    pub(super) fn folds_of(&self, first: WriteSlot) -> impl Iterator<Item = Fold<'_>> {
+        let live = self.writes_of(first).filter(|(_, it)| !self.is_dead(it));
+        live.filter_map(|(_, write)| Fold::of(&write))
+    }
+
+    /// Combines the folds with this expiry of the key whose writes start at `first`. `None` if none
+    /// counts.
+    pub(super) fn tally(&self, first: WriteSlot, expiry: Option<u64>) -> Option<Tally> {
+        let (mut folds, mut subtotals) = (Vec::new(), Vec::new());
         let rank = |(origin, fold): &(Origin, Fold<'_>)| (fold.head().epoch, *origin);
         for (origin, write) in self.writes_of(first) {
-            if let Some(fold) = Fold::of(&write) {
+            if let Some(fold) = Fold::of(&write).filter(|it| it.expiry == expiry) {
                 let at = folds.partition_point(|it| rank(it) > rank(&(origin, fold)));
                 folds.insert(at, (origin, fold));
                 folds.truncate(MAX_FOLDS);
-            } else if subtotal_of(&write).is_some() {
-                unfolded.push(fingerprint(origin));
-                if receipts.remainder(origin, &write) != Remainder::Whole {
-                    reduced.push(fingerprint(origin));
-                }
+            } else if let Some(part) = Part::of_subtotal(origin, &write) {
+                subtotals.push((fingerprint(origin), part));
             }
         }
-        unfolded.sort_unstable();
-        Tally::of(&folds, &unfolded, &reduced)
+        subtotals.sort_unstable_by_key(|(writer, _)| *writer);
+        Tally::of(&folds, &subtotals, &self.receipts_of(first))
     }
 
-    /// Whether the only fold of a key counts with exactly its value: its anchor exists, and no
-    /// subtotal supersedes a receipt.
+    /// Whether a fold, if it is the only one, counts with exactly its value: its anchor is whole, and
+    /// no subtotal supersedes a receipt, nor does a delete reduce one.
     pub(super) fn is_intact(&self, first: WriteSlot, fold: &Fold<'_>) -> bool {
         let head = fold.head();
+        let deletes = self.receipts_of(first);
         let mut is_anchored = head.anchor == NO_ANCHOR;
         for (_, held) in self.writes.siblings(first) {
             let origin = self.origin_of(held);
             let Some(origin) = origin.filter(|it| started(*it) <= head.newest) else {
                 continue;
             };
-            let (writer, is_subtotal) = (fingerprint(origin), || subtotal_of(&held.write()));
+            let writer = fingerprint(origin);
+            let subtotal = || Part::of_subtotal(origin, &held.write());
             if writer == head.anchor {
-                let remainder = self.receipts_of(first).remainder(origin, &held.write());
-                is_anchored |= is_subtotal().is_some() && remainder == Remainder::Whole;
-            } else if fold.lists(writer) && is_subtotal().is_some() {
+                is_anchored |= subtotal().is_some_and(|it| is_whole_anchor(&head, it, &deletes));
+            } else if fold.lists(writer) && subtotal().is_some() {
                 return false;
             }
         }
-        is_anchored
+        let may_be_reduced = deletes.iter().any(|it| fold.lists(it.writer));
+        let is_kept = |it: Receipt| reduced(it, &deletes) == Some(it);
+        is_anchored && (!may_be_reduced || fold.receipts().into_iter().all(is_kept))
     }
 
-    /// What `folds`, which are all those of a key, add to its total, and the one that stands for
-    /// them in a read. `None` if none counts.
+    /// What `folds`, which are all those of a key with one expiry, add to its total, and the one that
+    /// stands for them in a read. `None` if none counts.
     pub(in crate::model::replica) fn read_folds<'a>(
         &self,
         first: WriteSlot,
@@ -192,36 +263,38 @@ impl Map {
         {
             return Some((fold.total.into(), *only));
         }
-        let tally = self.tally(first)?;
+        let tally = self.tally(first, fold.expiry)?;
         let leader = folds.iter().find(|(origin, _)| *origin == tally.leader)?;
         Some((tally.total(), *leader))
     }
 
-    /// Whether some subtotals of a counter have been folded.
+    /// Whether some subtotals of a counter that never expire have been folded.
     #[must_use]
     pub(crate) fn has_fold(&self, key: &[u8]) -> bool {
-        self.first_of(key).and_then(|it| self.tally(it)).is_some()
+        let first = self.first_of(key);
+        first.and_then(|it| self.tally(it, None)).is_some()
     }
 
     /// The latest subtotal of a writer that a counter's folds have a receipt of, even if a later
-    /// subtotal supersedes it.
+    /// subtotal supersedes it. `None` if it expires.
     #[must_use]
     pub fn receipt(&self, key: &[u8], origin: Origin) -> Option<i64> {
-        Some(self.folded_part(self.first_of(key)?, origin)?.value)
+        let (part, expiry) = self.folded_part(self.first_of(key)?, origin)?;
+        expiry.is_none().then_some(part.value)
     }
 
-    /// Like [`Self::receipt`], for the key whose writes start at `first`.
-    pub(super) fn folded_part(&self, first: WriteSlot, origin: Origin) -> Option<Part> {
+    /// Like [`Self::receipt`], for the key whose writes start at `first`. It may expire.
+    pub(super) fn folded_part(
+        &self,
+        first: WriteSlot,
+        origin: Origin,
+    ) -> Option<(Part, Option<u64>)> {
         let writer = fingerprint(origin);
-        let latest = (self.writes_of(first))
-            .filter_map(|(_, write)| Fold::of(&write).filter(|it| it.lists(writer)))
-            .filter_map(|fold| find(&fold.receipts(), writer))
-            .max_by_key(|it| it.version)?;
-        self.tally(first)?;
-        Some(Part {
-            version: latest.version,
-            value: latest.value,
-            base: None,
-        })
+        let (part, expiry) = (self.folds_of(first))
+            .filter(|fold| fold.lists(writer))
+            .filter_map(|fold| Some((find(&fold.receipts(), writer)?.part, fold.expiry)))
+            .max_by_key(|(part, _)| progress(*part))?;
+        self.tally(first, expiry)?;
+        Some((part, expiry))
     }
 }

@@ -18,7 +18,6 @@ use super::tombstones::{Deletes, Kind};
 use crate::base::key_value::Policy;
 use crate::base::origin::Origin;
 use crate::base::time::millis;
-use crate::model::replica::counter::reminders::Collection;
 use crate::model::replica::local::put::Put;
 use crate::model::replica::map::Map;
 use crate::model::replica::storage::slab::{Held, WriteSlot};
@@ -45,8 +44,8 @@ impl Contest {
 impl Map {
     /// Collects tombstones that are older than `grace`. Returns whether work is left.
     pub fn collect(&mut self, grace: Duration) -> bool {
-        let is_left = self.collect_kind(Kind::Expiry, grace);
-        is_left || self.collect_kind(Kind::Delete, grace)
+        let mut kinds = Kind::ALL.into_iter();
+        kinds.any(|kind| self.collect_kind(kind, grace))
     }
 
     /// Collects the erased values that expired more than `grace` ago (rule M14b). Returns whether
@@ -65,8 +64,7 @@ impl Map {
             return false;
         };
         let batches = (self.garbage.tombstones()).due_batches(kind, due, self.writes_per_step());
-        self.retire_all(batches, Collection::Due) > 0
-            && self.garbage.tombstones().has_due(kind, due)
+        self.retire_all(batches) > 0 && self.garbage.tombstones().has_due(kind, due)
     }
 
     /// Collects the tombstones of shared keys beyond `max`. Returns whether work is left.
@@ -76,16 +74,18 @@ impl Map {
             return false;
         }
         let count = excess.min(self.writes_per_step());
-        let batches = self.garbage.tombstones().excess_batches(count);
-        self.retire_all(batches, Collection::Early) > 0 && self.garbage.tombstones().len() > max
+        let batches = self.excess_batches(count);
+        self.retire_all(batches) > 0 && self.garbage.tombstones().len() > max
+    }
+
+    fn excess_batches(&self, max: usize) -> Vec<Deletes> {
+        let is_kept = |slot| self.is_needed_young_reminder(slot);
+        self.garbage.tombstones().excess_batches(max, is_kept)
     }
 
     /// Returns how many tombstones it has handled.
-    fn retire_all(&mut self, batches: Vec<Deletes>, collection: Collection) -> usize {
-        batches
-            .into_iter()
-            .map(|batch| self.retire(batch, collection))
-            .sum()
+    fn retire_all(&mut self, batches: Vec<Deletes>) -> usize {
+        batches.into_iter().map(|batch| self.retire(batch)).sum()
     }
 
     /// Collects tombstones early, until the map has at most `bytes`, or its tombstones
@@ -93,15 +93,11 @@ impl Map {
     /// had to delete a concurrent value.
     pub fn relieve(&mut self, bytes: usize, kept: usize) -> usize {
         let mut retired = 0_usize;
-        for batch in self
-            .garbage
-            .tombstones()
-            .excess_batches(self.writes_per_step())
-        {
+        for batch in self.excess_batches(self.writes_per_step()) {
             if self.bytes() <= bytes || self.dead_bytes() <= kept {
                 break;
             }
-            retired = retired.saturating_add(self.retire(batch, Collection::Early));
+            retired = retired.saturating_add(self.retire(batch));
         }
         retired
     }
@@ -109,14 +105,14 @@ impl Map {
     /// Collects the tombstones of an atomic batch, or a single one. If any of them wins over a
     /// concurrent value, deletes those values instead, so that they cannot reappear. Returns the
     /// number of tombstones that it has handled.
-    fn retire(&mut self, batch: Deletes, collection: Collection) -> usize {
+    fn retire(&mut self, batch: Deletes) -> usize {
         let slots: Slots = self.garbage.tombstones().slots(batch).collect();
         let hiders = self.hiders_among(&slots);
         if !hiders.is_empty() {
             return self.supersede_together(&hiders);
         }
         for &slot in &slots {
-            if !self.renew_receipts(slot, collection) {
+            if !self.renew_receipts(slot) {
                 return 0;
             }
         }

@@ -32,10 +32,9 @@ impl Map {
         self.expiries.expired_bytes()
     }
 
-    /// Whether any value has a TTL. If none does, reads do not depend on [`Map::tick`].
-    #[cfg(feature = "std")]
-    pub(crate) fn has_expiring_values(&self) -> bool {
-        !self.expiries.is_empty()
+    /// The time by which reads decide expiry.
+    pub(crate) const fn time(&self) -> UnixTime {
+        self.wall
     }
 
     /// An upper bound on the TTLs of the held values. Zero if none has a TTL.
@@ -44,11 +43,10 @@ impl Map {
         Duration::from_millis(self.expiries.longest_ttl_ms)
     }
 
-    /// The time at which the next value's TTL ends, if any.
-    #[must_use]
-    #[cfg(test)]
-    pub(crate) fn next_death(&self) -> Option<UnixTime> {
-        self.expiries.next_after(self.wall)
+    /// No further value expires before this time, although the one that would may be gone. `None`
+    /// if reads do not depend on a later [`Map::tick`]. O(1).
+    pub(crate) const fn next_expiry(&self) -> Option<UnixTime> {
+        self.expiries.next
     }
 
     /// Sets the time by which reads decide expiry, and reports the keys that read differently.
@@ -56,6 +54,7 @@ impl Map {
     /// If more values are affected than the change queue holds, it reports [`MapChange::Lagged`].
     pub fn tick(&mut self, wall: UnixTime) {
         self.expiries.skip_to(wall);
+        self.expiries.find_next_after(wall);
         let range = end_of(wall.min(self.wall))..end_of(wall.max(self.wall));
         self.mark_expired_state(range.clone());
         let max_scanned = MAX_SCANNED_EXPIRIES.max(self.changes.capacity());

@@ -33,11 +33,15 @@ pub(crate) struct Expiries {
     expired_bytes: usize,
     /// The longest TTL that was inserted since the index was last empty.
     pub(super) longest_ttl_ms: u64,
+    /// The earliest expiry that lay ahead at the last tick, or has been inserted since.
+    pub(super) next: Option<UnixTime>,
 }
 
 impl Expiries {
     pub(crate) fn insert(&mut self, position: Position, bytes: usize, ttl_ms: u64) {
         self.longest_ttl_ms = self.longest_ttl_ms.max(ttl_ms);
+        let at = UnixTime::from_millis(position.0);
+        self.next = Some(self.next.map_or(at, |next| next.min(at)));
         self.by_expiry.insert(position, UNSCHEDULED);
         self.by_deadline.insert((UNSCHEDULED, position.1));
         self.resize(position, 0, bytes);
@@ -76,11 +80,9 @@ impl Expiries {
         self.by_expiry.range(range).map(|(position, _)| *position)
     }
 
-    /// The time at which the first value expires after `wall`.
-    #[cfg(test)]
-    pub(super) fn next_after(&self, wall: UnixTime) -> Option<UnixTime> {
+    pub(super) fn find_next_after(&mut self, wall: UnixTime) {
         let mut later = self.by_expiry.range(end_of(wall)..);
-        later.next().map(|((at, _), _)| UnixTime::from_millis(*at))
+        self.next = later.next().map(|((at, _), _)| UnixTime::from_millis(*at));
     }
 
     /// Moves the cursor to `wall` if the index is empty. Expired values that are restored from a
@@ -141,6 +143,7 @@ impl Expiries {
             cursor,
             expired_bytes,
             longest_ttl_ms,
+            next: _,
         } = self;
         let (mut positions, mut expired) = (BTreeSet::new(), 0);
         for (slot, held) in slab.all_slots() {

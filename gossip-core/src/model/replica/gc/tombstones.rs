@@ -8,6 +8,7 @@ use smallvec::SmallVec;
 
 use crate::api::batch::MAX_BATCH_OPERATIONS;
 use crate::model::replica::storage::slab::{Held, WriteSlot};
+use crate::model::replica::write::Replaces;
 
 /// Why a write has no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,11 +17,26 @@ pub(super) enum Kind {
     Delete,
     /// Its TTL has passed, or it covers a value that has lost a conflict (rule M16).
     Expiry,
+    /// The application has deleted its counter (rule M29a).
+    Reset,
+    /// It repeats the receipts of a reset or an export (rules M29d, M29e).
+    Reminder,
 }
 
 impl Kind {
+    pub(super) const ALL: [Self; 4] = [Self::Expiry, Self::Delete, Self::Reset, Self::Reminder];
+
     fn of(held: &Held) -> Self {
-        held.write().lifetime.map_or(Self::Delete, |_| Self::Expiry)
+        let write = held.write();
+        if write.lifetime.is_some() {
+            Self::Expiry
+        } else if !write.is_reset() {
+            Self::Delete
+        } else if write.replaces == Replaces::Own {
+            Self::Reset
+        } else {
+            Self::Reminder
+        }
     }
 }
 
@@ -59,6 +75,8 @@ pub(crate) struct Deletes(Kind, RangeInclusive<Tombstone>);
 pub(crate) struct Tombstones {
     deletes: BTreeSet<Tombstone>,
     expiries: BTreeSet<Tombstone>,
+    resets: BTreeSet<Tombstone>,
+    reminders: BTreeSet<Tombstone>,
 }
 
 impl Tombstones {
@@ -66,6 +84,8 @@ impl Tombstones {
         match kind {
             Kind::Delete => &self.deletes,
             Kind::Expiry => &self.expiries,
+            Kind::Reset => &self.resets,
+            Kind::Reminder => &self.reminders,
         }
     }
 
@@ -73,11 +93,13 @@ impl Tombstones {
         match Kind::of(held) {
             Kind::Delete => &mut self.deletes,
             Kind::Expiry => &mut self.expiries,
+            Kind::Reset => &mut self.resets,
+            Kind::Reminder => &mut self.reminders,
         }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.deletes.len().saturating_add(self.expiries.len())
+        Kind::ALL.iter().map(|kind| self.index(*kind).len()).sum()
     }
 
     /// Lists the write in a slot, unless it has a value.
@@ -101,8 +123,9 @@ impl Tombstones {
 
     /// The slots of the tombstones that date from `due` or earlier.
     pub(crate) fn due(&self, due: u64) -> impl Iterator<Item = WriteSlot> {
-        let entries = self.oldest(Kind::Expiry, due);
-        (entries.chain(self.oldest(Kind::Delete, due))).map(|it| it.slot)
+        let entries = Kind::ALL.into_iter();
+        let entries = entries.flat_map(move |kind| self.oldest(kind, due));
+        entries.map(|it| it.slot)
     }
 
     fn oldest(&self, kind: Kind, due: u64) -> impl Iterator<Item = Tombstone> {
@@ -121,17 +144,33 @@ impl Tombstones {
     }
 
     /// The batches that start within the `max` tombstones that are the first to go if memory is
-    /// short (rule M14a). The oldest go first, but deletes only while they outnumber expiries. A
-    /// stream of expiries would otherwise displace every delete.
-    pub(super) fn excess_batches(&self, max: usize) -> Vec<Deletes> {
-        let mut deletes = self.deletes.iter().copied().peekable();
-        let mut expiries = self.expiries.iter().copied().peekable();
+    /// short (rule M14a). The oldest go first, but deletes only while they outnumber expiries, and
+    /// the tombstones of counters only while they outnumber both. A stream of one kind would
+    /// otherwise displace all of the next. Reminders go only up to the first that `is_kept`.
+    pub(super) fn excess_batches(
+        &self,
+        max: usize,
+        is_kept: impl Fn(WriteSlot) -> bool,
+    ) -> Vec<Deletes> {
+        let [mut expiries, mut deletes, mut resets, mut reminders] =
+            Kind::ALL.map(|kind| self.index(kind).iter().copied().peekable());
         let (mut batches, mut left) = (Vec::new(), max);
         while left > 0 {
+            let of_values = deletes.len().saturating_add(expiries.len());
+            let are_counters_most = resets.len().saturating_add(reminders.len()) > of_values;
+            let is_reminder_next = are_counters_most
+                && reminders.peek().is_some_and(|reminder| {
+                    resets.peek().is_none_or(|it| reminder < it) && !is_kept(reminder.slot)
+                });
             let is_delete_older = deletes.peek() < expiries.peek() || expiries.len() == 0;
-            let (kind, index) = match is_delete_older && deletes.len() > expiries.len() {
-                true => (Kind::Delete, &mut deletes),
-                false => (Kind::Expiry, &mut expiries),
+            let (kind, index) = if is_reminder_next {
+                (Kind::Reminder, &mut reminders)
+            } else if are_counters_most && resets.len() > 0 {
+                (Kind::Reset, &mut resets)
+            } else if is_delete_older && deletes.len() > expiries.len() {
+                (Kind::Delete, &mut deletes)
+            } else {
+                (Kind::Expiry, &mut expiries)
             };
             let Some(first) = index.peek().copied() else {
                 break;

@@ -7,6 +7,7 @@ use core::time::Duration;
 
 use super::clock_quorum::ClockQuorum;
 use super::expiry_grace::ExpiryGrace;
+use super::overdue::Overdue;
 use super::upkeep::keep_own_log_open;
 use crate::base::rng;
 use crate::base::time::{Instant, UnixTime};
@@ -81,10 +82,11 @@ pub(crate) struct Reclaim {
     /// eventually remove the others, and must not then mistake themselves for a majority.
     peak_members: usize,
     pub(crate) quorum: ClockQuorum,
+    overdue: Overdue,
     pub(crate) expiry_grace: ExpiryGrace,
     /// Whether the map is over its limit while it holds expired values.
     needs_clocks: bool,
-    /// The time up to which expired values are being erased because of later writers.
+    /// The time up to which expired values are being erased.
     outlived: Option<UnixTime>,
     rounds_until_count: u8,
     /// The map size below which early collection is not tried again in this round.
@@ -102,6 +104,7 @@ impl Reclaim {
     #[cfg(feature = "store")]
     pub(crate) const fn restore(&mut self, members: usize) {
         self.peak_members = members;
+        self.expiry_grace.restore(members);
     }
 
     /// Returns the size of the cluster. If that is a new peak, the clocks that have confirmed an
@@ -115,7 +118,7 @@ impl Reclaim {
         cluster_size
     }
 
-    /// Hides the values that have expired, and starts this round's work.
+    /// Starts this round's work.
     pub(crate) fn on_round(
         &mut self,
         env: &Env,
@@ -124,8 +127,8 @@ impl Reclaim {
         effects: &mut Effects,
         map: &mut Map,
     ) {
-        let now = clocks.expiry_time(env, members);
-        map.tick(now);
+        // Erasing is irreversible, so it never relies on a time that the own clock has not reached.
+        let now = map.time().min(env.clock.wall(env.now));
         self.retry_at_bytes = 0;
         let cluster_size = self.count_members(members);
         // A node that has never learned a member must not presume that there is none.
@@ -135,8 +138,11 @@ impl Reclaim {
         };
         if map.expired_bytes() > 0 {
             self.quorum.on_round(env, members, now, voters);
+            let overdue = self.overdue.on_round(env, members, clocks, voters);
+            self.outlived = overdue.or(self.outlived);
         } else {
             self.quorum = ClockQuorum::default();
+            self.overdue = Overdue::default();
         }
         self.rounds_until_count = self.rounds_until_count.saturating_sub(1);
         // A cut-off node with a wrong clock could count its own restarts.
@@ -148,7 +154,8 @@ impl Reclaim {
         if self.rounds_until_count == 0 && map.expired_bytes() > 0 && has_checked_clock() {
             self.rounds_until_count = WRITER_COUNT_ROUNDS;
             let writers = MIN_LATER_WRITERS.saturating_add(cluster_size.saturating_mul(2));
-            self.outlived = map.outlived_time(env.config.gc_grace, writers);
+            let outlived = map.outlived_time(env.config.gc_grace, writers);
+            self.outlived = self.outlived.or(outlived);
         }
         self.draw_superseding(env, members, effects, map);
         self.work(env, effects, map);
@@ -245,7 +252,7 @@ impl Reclaim {
         self.has_work |= freed > 0 && map.bytes() > max;
     }
 
-    fn uptime(&mut self, env: &Env) -> Duration {
+    pub(crate) fn uptime(&mut self, env: &Env) -> Duration {
         let started = self.started.get_or_insert(env.now);
         env.now - *started
     }

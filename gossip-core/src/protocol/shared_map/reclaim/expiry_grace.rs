@@ -18,22 +18,22 @@ const MAX_GRACE: Duration = Duration::from_secs(3600);
 /// The time that a member may take to catch up after its return.
 const RETURN_INTERVALS: u32 = 300;
 
-/// A time during which some member was always away, or had just returned.
-#[derive(Clone, Copy, Debug)]
-struct Absence {
-    began: Instant,
-    /// The last round in which a member was away.
-    latest: Instant,
-}
-
 /// The grace period of erased values.
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryGrace {
-    absence: Option<Absence>,
+    /// The last round in which a member was away.
+    last_absence: Option<Instant>,
+    /// The size of the cluster before this node's restart, until it knows as many members again.
+    stored_members: usize,
     current: Option<Duration>,
 }
 
 impl ExpiryGrace {
+    #[cfg(feature = "store")]
+    pub(super) const fn restore(&mut self, members: usize) {
+        self.stored_members = members;
+    }
+
     /// `None` while this node may not know who is away, or holds no erased value.
     pub(super) const fn current(&self) -> Option<Duration> {
         self.current
@@ -44,31 +44,29 @@ impl ExpiryGrace {
         self.current = None;
     }
 
-    /// Extends the grace period to the values that have expired since a member went away.
+    /// Extends the grace period while a member is away. When that began is unknown after a restart.
     /// O(members) unless all are live.
-    pub(crate) fn on_round(&mut self, env: &Env, members: &Members) {
-        self.absence
-            .take_if(|it| env.now - it.latest > env.intervals(RETURN_INTERVALS));
-        if let Some(since) = earliest_departure(env, members) {
-            self.absence = Some(Absence {
-                began: self.absence.map_or(since, |it| it.began.min(since)),
-                latest: env.now,
-            });
+    pub(crate) fn on_round(&mut self, env: &Env, members: &Members, uptime: Duration) {
+        if members.table.len() >= self.stored_members || uptime >= MAX_GRACE {
+            self.stored_members = 0;
         }
-        let away = self.absence.map_or(Duration::ZERO, |it| env.now - it.began);
-        let grace = env.intervals(MIN_GRACE_INTERVALS).saturating_add(away);
-        self.current = Some(grace.min(MAX_GRACE));
+        // Nodes that restart together have no record of the members that they cannot reach.
+        if self.stored_members > 0 || is_any_away(env, members) {
+            self.last_absence = Some(env.now);
+        }
+        self.last_absence
+            .take_if(|at| env.now - *at > env.intervals(RETURN_INTERVALS));
+        self.current = Some(match self.last_absence {
+            Some(_) => MAX_GRACE,
+            None => env.intervals(MIN_GRACE_INTERVALS).min(MAX_GRACE),
+        });
     }
 }
 
-/// When the first of the members went away that may still return.
-fn earliest_departure(env: &Env, members: &Members) -> Option<Instant> {
-    if members.table.are_all_live() {
-        return None;
-    }
-    let away = (members.table.iter()).filter(|it| it.state() != MemberState::Live && it.has_map());
-    let departures = away.map(Record::since);
-    departures
-        .filter(|since| env.now - *since < MAX_GRACE)
-        .min()
+/// Whether a member with a map has gone away, and may still return.
+fn is_any_away(env: &Env, members: &Members) -> bool {
+    let is_away = |it: &Record| {
+        it.state() != MemberState::Live && it.has_map() && env.now - it.since() < MAX_GRACE
+    };
+    !members.table.are_all_live() && members.table.iter().any(is_away)
 }

@@ -146,6 +146,7 @@ fn rules(now: UnixTime, env: &Env, members: &Members, returning: usize) -> FoldR
     FoldRules {
         now,
         permit,
+        expiring_permit: permit,
         members: live,
         left_members: left.count(),
         lost_members: lost_together(env, members).saturating_add(returning),

@@ -2,7 +2,9 @@
 //!
 //! This group owns the schedules; the replica does the work. Its parts run independently:
 //!
-//! - `collection` frees expired values and tombstones, and `clock_quorum` confirms expiry for it;
+//! - `collection` frees expired values and tombstones, and `clock_quorum` and `overdue` confirm expiry
+//!   for it;
+//! - `expiry_clock` hides values when they expire;
 //! - `expiry_grace` decides how long it keeps the tombstones of expired values;
 //! - `orphans` ends the member state of departed members;
 //! - `folding` folds their counter subtotals;
@@ -10,7 +12,9 @@
 
 pub(super) mod clock_quorum;
 pub(super) mod collection;
+pub(super) mod expiry_clock;
 mod expiry_grace;
 pub(super) mod folding;
 pub(super) mod orphans;
+mod overdue;
 pub(super) mod upkeep;

@@ -1,0 +1,123 @@
+//! When values with a TTL are hidden, erased and collected, with clocks that are within the skew.
+
+use std::time::Duration;
+
+use conformance::sim::Durability;
+use conformance::sim::network::Delay;
+use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, key, value};
+use gossip_core::{Command, Event, Policy};
+
+fn put_for(cluster: &mut Cluster, number: usize, name: &str, ttl: Duration) {
+    let put = Command::Put {
+        key: key(name),
+        value: value("brief"),
+        policy: Policy::LastWriteWins,
+        lifetime: Some(ttl),
+    };
+    cluster.command(number, put);
+}
+
+fn readers(cluster: &Cluster, name: &str) -> usize {
+    let reads = |number: &usize| cluster.node(*number).get(&key(name)).is_some();
+    cluster.numbers().filter(reads).count()
+}
+
+fn with_stores(nodes: usize) -> Cluster {
+    Cluster::of(nodes).disks(Durability::Synced).form()
+}
+
+#[test]
+fn a_value_is_hidden_in_the_millisecond_of_its_expiry() {
+    let mut cluster = Cluster::of(3).delay(Delay::constant(40 * MILLI)).form();
+    for ttl in [300, 1001, 1700, 2345].map(|it| it * MILLI) {
+        put_for(&mut cluster, 0, "lease", ttl);
+        cluster.command(1, Command::add_with_ttl(key("hits"), 1, ttl));
+        cluster.pass(ttl - MILLI);
+        assert_eq!(["lease", "hits"].map(|it| readers(&cluster, it)), [3, 3]);
+        cluster.take_events();
+        cluster.pass(MILLI);
+        assert_eq!(["lease", "hits"].map(|it| readers(&cluster, it)), [0, 0]);
+        let is_removal = |it: &Event| matches!(it, Event::MapChanged { new: None, .. });
+        assert_eq!(cluster.count_events(is_removal), 6);
+    }
+}
+
+#[test]
+fn one_clock_within_the_skew_changes_no_ttl() {
+    for ahead_ms in [25_000, -25_000] {
+        let mut cluster = Cluster::of(3).form();
+        cluster.set_clock(2, ahead_ms);
+        cluster.pass(MINUTE);
+        for writer in cluster.numbers() {
+            cluster.command(writer, Command::add_with_ttl(key("hits"), 1, 8 * SECOND));
+            // These advance the hybrid clocks of all nodes.
+            cluster.put(2, "unrelated", "x");
+            cluster.put(1, "unrelated too", "x");
+            cluster.pass(4 * SECOND);
+            put_for(&mut cluster, writer, "lease", 4 * SECOND);
+            for number in cluster.numbers() {
+                cluster.command(number, Command::add_with_ttl(key("hits"), 1, 8 * SECOND));
+            }
+            cluster.pass(3900 * MILLI);
+            assert_eq!(readers(&cluster, "lease"), 3);
+            for number in cluster.numbers() {
+                assert_eq!(cluster.node(number).count(&key("hits")), 4);
+            }
+            cluster.pass(200 * MILLI);
+            assert_eq!(["lease", "hits"].map(|it| readers(&cluster, it)), [0, 0]);
+        }
+    }
+}
+
+#[test]
+fn an_expired_value_wins_over_an_older_one_although_its_holders_have_restarted() {
+    for is_together in [false, true] {
+        let mut cluster = with_stores(3);
+        cluster.cut_off([2]);
+        cluster.put(2, "blocked", "for ever");
+        cluster.pass(10 * SECOND);
+        put_for(&mut cluster, 0, "blocked", 10 * SECOND);
+        cluster.pass(100 * SECOND);
+        cluster.restart(0);
+        cluster.pass(u32::from(!is_together) * 10 * SECOND);
+        cluster.restart(1);
+        cluster.pass(3 * MINUTE);
+        cluster.heal();
+        cluster.pass(2 * MINUTE);
+        assert_eq!(readers(&cluster, "blocked"), 0, "{is_together}");
+    }
+}
+
+#[test]
+fn a_lease_that_is_taken_after_its_expiry_is_no_conflict() {
+    let mut cluster = with_stores(3);
+    put_for(&mut cluster, 0, "lease", 4 * MINUTE);
+    cluster.pass(3 * MINUTE);
+    // A new process holds the value for longer than the others.
+    cluster.restart(2);
+    cluster.until(3 * MINUTE, |it| it.node(1).map().writes() == 0);
+    assert_eq!(cluster.node(2).map().writes(), 1);
+    put_for(&mut cluster, 1, "lease", 4 * MINUTE);
+    cluster.pass(MINUTE);
+    assert_eq!(readers(&cluster, "lease"), 3);
+    let is_conflict = |it: &Event| matches!(it, Event::Conflict { .. });
+    assert_eq!(cluster.count_events(is_conflict), 0);
+}
+
+#[test]
+fn values_are_erased_within_an_hour_although_no_process_outlives_their_ttl() {
+    for (nodes, uptime) in [(1, 25 * MINUTE), (3, 3 * MINUTE)] {
+        let mut cluster = with_stores(nodes);
+        put_for(&mut cluster, 0, "session", 30 * MINUTE);
+        for _ in 0..(90 * MINUTE).as_secs() / uptime.as_secs() {
+            for number in cluster.numbers() {
+                cluster.restart(number);
+                cluster.pass(uptime / u32::try_from(nodes).unwrap());
+            }
+        }
+        for number in cluster.numbers() {
+            let mut held = cluster.node(number).map().held();
+            assert!(held.all(|(_, write)| write.value.is_none()), "{nodes}");
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! The clock by which TTLs begin and end (rule M4).
+//!
+//! # Invariants
+//!
+//! - A timer is set no later than the next expiry, so that a value is hidden at once.
+//! - A write with a TTL is stamped by this clock. The hybrid clock would add the lead of the fastest
+//!   peer to its TTL.
+//! - Consecutive local writes have different stamps, unless they are one atomic batch (rule M24a).
+
+use core::time::Duration;
+
+use crate::base::hlc::Stamp;
+use crate::base::time::{Instant, UnixTime};
+use crate::context::{Effects, Env, Members, Timer};
+use crate::model::replica::Map;
+use crate::protocol::clock_skew::ClockSkew;
+
+/// The clock stalls rather than step back by this much or less. Estimates of the peers' clocks vary
+/// with the network's delay, which must not make a value reappear.
+const MAX_STALL_MS: u64 = 2000;
+
+/// Hides values when they expire, and stamps the writes that have a TTL.
+#[derive(Debug, Default)]
+pub(crate) struct ExpiryClock {
+    /// What this clock adds to the wall clock, in milliseconds.
+    offset_ms: i64,
+    /// Whether the wall clock or a peer's clock has been read since the last tick.
+    is_stale: bool,
+    /// The expiry for which the timer is set.
+    awaited: Option<UnixTime>,
+    /// The stamp of the latest local write.
+    last_stamp: Stamp,
+    /// The latest stamp that this clock has issued instead of the hybrid one.
+    last_issued: Stamp,
+}
+
+impl ExpiryClock {
+    /// The time by which reads decide expiry.
+    pub(crate) fn time(&self, env: &Env, map: &Map, now: Instant) -> UnixTime {
+        let wall = env.clock.wall(now).as_millis();
+        let now = wall.saturating_add_signed(self.offset_ms);
+        let last = map.time().as_millis();
+        let is_stalled = now < last && last.saturating_sub(now) <= MAX_STALL_MS;
+        UnixTime::from_millis(if is_stalled { last } else { now })
+    }
+
+    pub(crate) const fn on_clock_reading(&mut self) {
+        self.is_stale = true;
+    }
+
+    /// Whether [`tick`](Self::tick) has anything to do before the next round. O(1).
+    pub(crate) fn is_due(&self, env: &Env, effects: &Effects, map: &Map) -> bool {
+        let is_reached = |at| at <= env.now;
+        self.is_stale
+            || map.next_expiry() != self.awaited
+            || (self.awaited.is_some() && effects.timers.get(Timer::Expiry).is_none_or(is_reached))
+    }
+
+    /// Hides the values that have expired, and sets the timer for the next one.
+    pub(crate) fn tick(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+        map: &mut Map,
+    ) {
+        let wall = env.clock.wall(env.now).as_millis();
+        let time = clocks.expiry_time(env, members).as_millis();
+        self.offset_ms = time.wrapping_sub(wall).cast_signed();
+        self.is_stale = false;
+        map.tick(self.time(env, map, env.now));
+        self.awaited = map.next_expiry();
+        let due = self.awaited.map(|at| {
+            let left = Duration::from_millis(at.as_millis().saturating_sub(time));
+            env.clock.start_of_millisecond(env.now) + left
+        });
+        // Time ends at some point, and no timer may be due after a timeout has been handled.
+        let due = due.filter(|due| *due > env.now);
+        effects.timers.set(Timer::Expiry, due);
+    }
+
+    /// The stamp of the next write with a TTL, given the `hybrid` one of any other write.
+    pub(crate) fn next_stamp(&self, env: &Env, map: &Map, hybrid: Stamp) -> Stamp {
+        let now = self.time(env, map, env.now);
+        let distance = Duration::from_millis(now.as_millis().abs_diff(hybrid.time().as_millis()));
+        // Beyond the allowed skew, either clock may be the wrong one.
+        if distance.is_zero() || distance > env.config.max_clock_skew {
+            return hybrid;
+        }
+        let mut stamp = Stamp::at(now);
+        if self.last_issued.time() == now {
+            stamp = self.last_issued.next();
+        }
+        if stamp == self.last_stamp {
+            stamp = stamp.next();
+        }
+        stamp
+    }
+
+    /// Records the stamp of a local write.
+    pub(crate) fn on_write(&mut self, stamp: Stamp, hybrid: Stamp) {
+        self.last_stamp = stamp;
+        if stamp != hybrid {
+            self.last_issued = stamp;
+        }
+    }
+}
