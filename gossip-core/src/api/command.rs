@@ -214,7 +214,8 @@ pub enum Command {
     /// [`Command::add_with_ttl`].
     ///
     /// Nodes that create the counter concurrently each start their own TTL, so the total falls in
-    /// steps. It fails with [`CommandError::CounterNeverExpires`] for a counter without a TTL.
+    /// steps. A delete starts a new window, also for the increments that race with it. It fails
+    /// with [`CommandError::CounterNeverExpires`] for a counter without a TTL.
     #[non_exhaustive]
     AddWithTtl {
         /// The key.

@@ -32,8 +32,9 @@ pub enum Capability {
     Protocol,
 }
 
-/// The protocol level of this release. Raise it with each change that a peer must know about.
-const PROTOCOL_LEVEL: u8 = 1;
+/// The protocol level of a node with a map. Raise it with each change that a peer must know about.
+/// Level 2 concerns only the map, so other nodes keep the lowest one.
+const PROTOCOL_LEVEL: u8 = 2;
 
 /// The lowest level that is not refused (rule U1e). Releases before 0.12.0 have level 0.
 const MIN_PROTOCOL_LEVEL: u8 = 1;
@@ -71,6 +72,12 @@ fn has_bit(set: &[u8], index: usize, bit: u8) -> bool {
 /// The protocol level in an advertised set.
 fn level(set: &[u8]) -> u8 {
     set.get(2).copied().unwrap_or(0)
+}
+
+/// Whether a member with this advertised set resolves races of folds that expire (rule M26f).
+#[cfg(feature = "map")]
+pub(crate) fn has_expiring_folds(set: &[u8]) -> bool {
+    level(set) >= 2
 }
 
 /// Whether a member with this advertised set takes part in compression (rule W12a).
@@ -173,10 +180,12 @@ impl Capability {
         if has(Self::Map) && CHECKS_LOGS {
             second |= CHECKS_BIT;
         }
-        if has(Self::Protocol) {
+        if !has(Self::Protocol) {
+            [first, second, 0]
+        } else if has(Self::Map) {
             [first, second, PROTOCOL_LEVEL]
         } else {
-            [first, second, 0]
+            [first, second, MIN_PROTOCOL_LEVEL]
         }
     }
 
@@ -294,7 +303,7 @@ mod tests {
     #[test]
     fn the_flags_are_those_that_0_12_0_expects() {
         let checks = if CHECKS_LOGS { CHECKS_BIT } else { 0 };
-        assert_eq!(Capability::set_of(|_| true), [0xbb, 0x10 | checks, 1]);
+        assert_eq!(Capability::set_of(|_| true), [0xbb, 0x10 | checks, 2]);
         let device = Capability::set_of(|it| it == Capability::Protocol);
         assert_eq!(device, [0x20, 0, 1]);
     }

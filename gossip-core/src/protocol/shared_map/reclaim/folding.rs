@@ -5,7 +5,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::base::capability::Capability;
+use crate::base::capability::{Capability, has_expiring_folds};
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime, millis};
 use crate::context::{Effects, Env, Members};
@@ -146,7 +146,11 @@ fn rules(now: UnixTime, env: &Env, members: &Members, returning: usize) -> FoldR
     FoldRules {
         now,
         permit,
-        expiring_permit: permit,
+        expiring_permit: if is_upgraded(members) {
+            permit
+        } else {
+            FoldPermit::Repair
+        },
         members: live,
         left_members: left.count(),
         lost_members: lost_together(env, members).saturating_add(returning),
@@ -159,6 +163,12 @@ fn rules(now: UnixTime, env: &Env, members: &Members, returning: usize) -> FoldR
         kept_receipts: max_tombstones.div_euclid(KEPT_RECEIPTS_DIVISOR),
         max_epoch_receipts: max_tombstones,
     }
+}
+
+/// Whether no live member reads a fold with a TTL as a plain value (rule M26f).
+fn is_upgraded(members: &Members) -> bool {
+    let mut live = (members.table.iter()).filter(|it| it.state() == MemberState::Live);
+    live.all(|it| !it.has_map() || it.advertised().is_some_and(has_expiring_folds))
 }
 
 /// The largest number of members that were removed at about the same time without having left.
@@ -193,5 +203,28 @@ fn writer(members: &Members, origin: Origin) -> Writer {
     } else {
         // This includes a removed member whose fate is unknown.
         Writer::Present
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::member_log::attribute::CAPABILITIES;
+    use crate::protocol::testing::context;
+
+    #[test]
+    fn subtotals_that_expire_are_not_folded_beside_a_member_of_level_1() {
+        let mut context = context(|_| ());
+        let ids = [context.env.own_id, context.learn(2), context.learn(3)];
+        let mut permit_with = |sets: [[u8; 3]; 3]| {
+            for (id, set) in ids.into_iter().zip(sets) {
+                let table = &mut context.members.table;
+                table.change_log(id, |log| log.write(0, CAPABILITIES, Some(&set)));
+            }
+            rules(UnixTime::default(), &context.env, &context.members, 0).expiring_permit
+        };
+        let (new, old, device) = (Capability::own_set(), [0xff, 0x1f, 1], [0x20, 0, 1]);
+        assert_eq!(permit_with([new, old, device]), FoldPermit::Repair);
+        assert_eq!(permit_with([new, new, device]), FoldPermit::All);
     }
 }
