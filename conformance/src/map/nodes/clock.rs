@@ -19,6 +19,9 @@ pub(super) const MAX_DELAY: u64 = 10;
 /// How much older than its peer's clock a sample can be, with rounding.
 const MAX_SAMPLE_AGE: u64 = MAX_DELAY + 2;
 
+/// A read clock stands still instead of stepping back by up to this many milliseconds.
+const MAX_STALL: u64 = 2000;
+
 /// Long enough that no allowed clock offset makes a node refuse it (rule C3a).
 const PROBE_TTL: u64 = 600_000;
 
@@ -72,7 +75,7 @@ impl Run<'_> {
             .get(&probe)
             .and_then(|it| it.expires_at);
         let clock = expiry.map_or(0, |it| it.as_millis() - PROBE_TTL);
-        let is_sampled = |wall: u64| (wall - MAX_SAMPLE_AGE..=wall).contains(&clock);
+        let is_sampled = |wall: u64| (wall - MAX_SAMPLE_AGE..=wall + MAX_STALL).contains(&clock);
         if clock > self.wall(at) || !self.walls().any(is_sampled) {
             let ahead = i128::from(clock) - i128::from(self.wall(at));
             let detail = format!("n{at} counts a TTL from {ahead:+} ms by its wall clock");
