@@ -1,17 +1,15 @@
-//! A node's read clock: its wall clock, or the median of its peers' clocks if that is earlier.
+//! A node's read clock, by which TTLs begin and end: its wall clock, or the median of its peers'.
 //!
-//! The median depends on which samples have arrived, and how long they took. It is therefore
-//! measured, by the expiry that the node gives to a probe, and must be the clock of some host.
+//! The median depends on which samples have arrived, and how long they took. The checker therefore
+//! asks the node, and requires that the answer is the clock of some host.
 
-use std::time::Duration;
-
-use gossip_core::{Command, Policy};
+use gossip_core::Command;
 
 use super::oracle::View;
 use super::run::Run;
 use super::{Checked, fail};
 use crate::map::Flaw;
-use crate::testkit::{host, key, value};
+use crate::testkit::{host, key};
 
 /// The longest delay of a datagram, in milliseconds.
 pub(super) const MAX_DELAY: u64 = 10;
@@ -21,9 +19,6 @@ const MAX_SAMPLE_AGE: u64 = MAX_DELAY + 2;
 
 /// A read clock stands still instead of stepping back by up to this many milliseconds.
 const MAX_STALL: u64 = 2000;
-
-/// Long enough that no allowed clock offset makes a node refuse it (rule C3a).
-const PROBE_TTL: u64 = 600_000;
 
 impl Run<'_> {
     pub(super) fn wall(&self, at: usize) -> u64 {
@@ -45,9 +40,9 @@ impl Run<'_> {
         self.walls().max().unwrap_or(0)
     }
 
-    /// Whether a key can read differently by the node's read clock than by its wall clock.
-    pub(super) fn needs_read_clock(&self, at: usize, view: &View<'_>) -> bool {
-        let range = self.earliest_clock()..=self.wall(at);
+    /// Whether a key can read differently by the clocks of different hosts.
+    pub(super) fn needs_read_clock(&self, view: &View<'_>) -> bool {
+        let range = self.earliest_clock()..=self.latest_clock();
         view.expiries().any(|expiry| range.contains(&expiry))
     }
 
@@ -59,26 +54,13 @@ impl Run<'_> {
     }
 
     pub(super) fn read_clock(&mut self, at: usize) -> Checked<u64> {
-        let probe = key(&format!("clock/{at}"));
-        let put = Command::Put {
-            key: probe.clone(),
-            value: value(""),
-            policy: Policy::Merge,
-            lifetime: Some(Duration::from_millis(PROBE_TTL)),
-        };
-        if let Err(error) = self.ask(at, put)? {
-            return fail(Flaw::Refused, format!("n{at} refuses a put: {error}"));
-        }
-        let expiry = self
-            .cluster
-            .node(at)
-            .get(&probe)
-            .and_then(|it| it.expires_at);
-        let clock = expiry.map_or(0, |it| it.as_millis() - PROBE_TTL);
+        // This command writes nothing, but tells the node the time.
+        let _ = self.ask(at, Command::Delete { key: key("unused") })?;
+        let clock = self.cluster.node(at).expiry_time().as_millis();
         let is_sampled = |wall: u64| (wall - MAX_SAMPLE_AGE..=wall + MAX_STALL).contains(&clock);
-        if clock > self.wall(at) || !self.walls().any(is_sampled) {
+        if clock > self.latest_clock() || !self.walls().any(is_sampled) {
             let ahead = i128::from(clock) - i128::from(self.wall(at));
-            let detail = format!("n{at} counts a TTL from {ahead:+} ms by its wall clock");
+            let detail = format!("the read clock of n{at} is {ahead:+} ms from its wall clock");
             return fail(Flaw::Mistimed, detail);
         }
         Ok(clock)

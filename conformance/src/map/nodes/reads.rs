@@ -41,8 +41,8 @@ impl Run<'_> {
         View::new(history, history.known_to(self.cluster.node(at).map()))
     }
 
-    /// Checks the keys whose content does not depend on the exact read clock. It writes no probe,
-    /// so it can run after every change of a replica.
+    /// Checks the keys whose content does not depend on the exact read clock. It submits no
+    /// command, so it can run between any two steps of the simulator.
     pub(super) fn check_passively(&self, at: usize) -> Checked {
         if self.cluster.node(at).map().is_busy() {
             return Ok(());
@@ -51,7 +51,7 @@ impl Run<'_> {
             let view = self.view(at, name);
             self.check_reported_conflicts(at, name, &view)?;
             self.check_other_reads(at, name)?;
-            if !self.needs_read_clock(at, &view) {
+            if !self.needs_read_clock(&view) {
                 let content = content_of(self.cluster.node(at), name);
                 self.compare(at, name, &view, &content, self.wall(at))?;
             }
@@ -64,9 +64,9 @@ impl Run<'_> {
         for at in self.running() {
             self.check_passively(at)?;
             let node = self.cluster.node(at);
-            // The reads come first, because the probe's command may hide expired values.
+            // The reads come first, because any command may hide expired values.
             let contents: Vec<_> = (self.keys.keys())
-                .filter(|name| self.needs_read_clock(at, &self.view(at, name)))
+                .filter(|name| self.needs_read_clock(&self.view(at, name)))
                 .map(|name| (name.clone(), content_of(node, name)))
                 .collect();
             if contents.is_empty() || node.map().is_busy() {

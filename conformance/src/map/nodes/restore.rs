@@ -46,7 +46,7 @@ impl Run<'_> {
     pub(super) fn export(&mut self, at: usize) -> Checked {
         self.export.clear();
         for name in self.keys.keys().cloned().collect::<Vec<_>>() {
-            let Some(clock) = self.clock_for(at, &name, None)? else {
+            let Some(clock) = self.clock_for(at, &name)? else {
                 continue;
             };
             let node = self.cluster.node(at);
@@ -77,12 +77,14 @@ impl Run<'_> {
         }
         for record in self.export.clone() {
             let name = &record.name;
-            let clock = self.clock_for(at, name, record.expiry)?;
+            let clock = self.clock_for(at, name)?;
             let Some(clock) = clock.filter(|_| self.keys[name].has_capacity()) else {
                 continue;
             };
             let node = self.cluster.node(at);
-            let has_expired = record.expiry.is_some_and(|it| it <= self.wall(at));
+            let has_expired = record
+                .expiry
+                .is_some_and(|it| it <= clock.max(self.wall(at)));
             let is_refused = content_of(node, name).text.is_some()
                 || (!record.is_counter && node.siblings(&key(name)).len() > 1);
             if !has_expired && !is_refused && !record.is_held_by(node) {

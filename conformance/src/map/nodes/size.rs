@@ -16,6 +16,9 @@ const MAX_RETENTION: u64 = 3_600_000;
 /// The intervals that a node may take for that after a partition or a start.
 const COLLECTION_INTERVALS: u64 = 150;
 
+/// The milliseconds for which a node without peers must run before it trusts its clock (rule M4a).
+const LONE_CLOCK_WAIT: u64 = 20 * 60_000;
+
 /// The intervals within which counters are folded, including the wait for returning members.
 const FOLD_INTERVALS: u64 = 800;
 
@@ -38,7 +41,12 @@ fn expiry_of(write: &Write<'_>) -> Option<u64> {
 impl Run<'_> {
     pub(super) fn check_retention(&mut self) -> Checked {
         let due = self.earliest_clock() - MAX_RETENTION;
-        self.eventually(COLLECTION_INTERVALS, |run| {
+        let is_alone = |at: &usize| self.cluster.node(*at).metrics().live == 1;
+        let mut intervals = COLLECTION_INTERVALS;
+        if self.running().iter().any(is_alone) {
+            intervals += LONE_CLOCK_WAIT / self.script.interval;
+        }
+        self.eventually(intervals, |run| {
             run.running().into_iter().try_for_each(|at| {
                 let mut held = run.cluster.node(at).map().held();
                 let overdue = held.find(|(_, it)| expiry_of(it).is_some_and(|it| it <= due));

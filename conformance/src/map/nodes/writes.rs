@@ -26,23 +26,14 @@ pub(super) struct Intent {
 
 impl Run<'_> {
     /// The clock by which the oracle judges a write. `None` if the write is left out.
-    pub(super) fn clock_for(
-        &mut self,
-        at: usize,
-        name: &str,
-        ttl: Option<u64>,
-    ) -> Checked<Option<u64>> {
-        let clock = if ttl.is_some() || self.needs_read_clock(at, &self.view(at, name)) {
-            self.read_clock(at)?
-        } else {
-            self.wall(at)
-        };
+    pub(super) fn clock_for(&mut self, at: usize, name: &str) -> Checked<Option<u64>> {
+        let clock = self.read_clock(at)?;
         let is_open = self.may_be_erased(&self.view(at, name), clock);
         Ok((!is_open).then_some(clock))
     }
 
     pub(super) fn add(&mut self, at: usize, name: &str, by: i64, ttl: Option<u64>) -> Checked {
-        let Some(clock) = self.clock_for(at, name, ttl)? else {
+        let Some(clock) = self.clock_for(at, name)? else {
             return Ok(());
         };
         let command = match ttl.map(Duration::from_millis) {
@@ -89,7 +80,7 @@ impl Run<'_> {
         number: Option<i64>,
         ttl: Option<u64>,
     ) -> Checked<bool> {
-        let Some(clock) = self.clock_for(at, name, ttl)? else {
+        let Some(clock) = self.clock_for(at, name)? else {
             return Ok(false);
         };
         let history = &self.keys[name];
@@ -124,7 +115,7 @@ impl Run<'_> {
     }
 
     pub(super) fn delete(&mut self, at: usize, name: &str) -> Checked {
-        if self.clock_for(at, name, None)?.is_none() {
+        if self.clock_for(at, name)?.is_none() {
             return Ok(());
         }
         let key = key(name);
