@@ -48,7 +48,9 @@ impl Run<'_> {
 
     /// The writes of a key that a replica holds, one per line.
     pub(super) fn describe_writes(&self, at: usize, name: &str) -> String {
-        let mut text = format!("n{at} holds:");
+        let is_synced = self.cluster.node(at).is_map_synced();
+        let state = if is_synced { "synced" } else { "not synced" };
+        let mut text = format!("n{at} is {state}, and holds:");
         let held = self.cluster.node(at).map().held();
         for (origin, write) in held.filter(|(_, it)| it.key == name.as_bytes()) {
             let value = match write.value {

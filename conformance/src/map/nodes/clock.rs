@@ -46,13 +46,6 @@ impl Run<'_> {
         view.expiries().any(|expiry| range.contains(&expiry))
     }
 
-    /// Whether a value that is still readable by `clock` may have been erased, because its whole TTL
-    /// and two intervals have passed since a node with a fast clock wrote it (rule M4a).
-    pub(super) fn may_be_erased(&self, view: &View<'_>, clock: u64) -> bool {
-        let erasable = self.latest_clock() - 2 * self.script.interval;
-        (view.expiries()).any(|expiry| clock < expiry && expiry <= erasable)
-    }
-
     pub(super) fn read_clock(&mut self, at: usize) -> Checked<u64> {
         // This command writes nothing, but tells the node the time.
         let _ = self.ask(at, Command::Delete { key: key("unused") })?;

@@ -1,6 +1,6 @@
 //! Checks that nodes report the conflicts that exist, and no others.
 
-use gossip_core::map::Version;
+use gossip_core::map::{MAX_CONFLICT_VERSIONS, Version};
 
 use super::history::{History, Operation, Set};
 use super::oracle::{View, is_ahead, readable_text};
@@ -36,9 +36,9 @@ impl Run<'_> {
                     && !is_ahead(earlier.expiry, later.clock)
             })
         });
-        // A fold is a party that no operation has made.
-        let is_all_named =
-            (parties.iter()).all(|party| history.iter(named).any(|(_, it)| is_by(it, party)));
+        // A fold is a party that no operation has made, and a full list leaves parties out.
+        let is_all_named = parties.len() < MAX_CONFLICT_VERSIONS
+            && (parties.iter()).all(|party| history.iter(named).any(|(_, it)| is_by(it, party)));
         let reason = if has_expired_party {
             "one had expired before a later one was written"
         } else if is_all_named && !has_concurrent_pair(history, named) {

@@ -89,7 +89,7 @@ impl Run<'_> {
         clock: u64,
     ) -> Checked {
         let expected = view.content(self.cluster.node(at).map(), clock);
-        if *read == expected || self.may_be_erased(view, clock) {
+        if *read == expected {
             return Ok(());
         }
         let [total, expected_total] = [read, &expected].map(|it| it.count.map(|(sum, _)| sum));

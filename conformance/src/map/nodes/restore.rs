@@ -45,10 +45,8 @@ impl Record {
 impl Run<'_> {
     pub(super) fn export(&mut self, at: usize) -> Checked {
         self.export.clear();
+        let clock = self.read_clock(at)?;
         for name in self.keys.keys().cloned().collect::<Vec<_>>() {
-            let Some(clock) = self.clock_for(at, &name)? else {
-                continue;
-            };
             let node = self.cluster.node(at);
             let content = content_of(node, &name);
             let (Some((total, expiry)), None) = (content.count, content.text) else {
@@ -77,10 +75,10 @@ impl Run<'_> {
         }
         for record in self.export.clone() {
             let name = &record.name;
-            let clock = self.clock_for(at, name)?;
-            let Some(clock) = clock.filter(|_| self.keys[name].has_capacity()) else {
+            if !self.keys[name].has_capacity() {
                 continue;
-            };
+            }
+            let clock = self.read_clock(at)?;
             let node = self.cluster.node(at);
             let has_expired = record
                 .expiry

@@ -25,17 +25,8 @@ pub(super) struct Intent {
 }
 
 impl Run<'_> {
-    /// The clock by which the oracle judges a write. `None` if the write is left out.
-    pub(super) fn clock_for(&mut self, at: usize, name: &str) -> Checked<Option<u64>> {
-        let clock = self.read_clock(at)?;
-        let is_open = self.may_be_erased(&self.view(at, name), clock);
-        Ok((!is_open).then_some(clock))
-    }
-
     pub(super) fn add(&mut self, at: usize, name: &str, by: i64, ttl: Option<u64>) -> Checked {
-        let Some(clock) = self.clock_for(at, name)? else {
-            return Ok(());
-        };
+        let clock = self.read_clock(at)?;
         let command = match ttl.map(Duration::from_millis) {
             Some(lifetime) => Command::add_with_ttl(key(name), by, lifetime),
             None => Command::Add { key: key(name), by },
@@ -53,8 +44,8 @@ impl Run<'_> {
                 is_start_value: false,
             },
             expiry,
-            // Every write replaces the earlier ones of its process.
-            removes: history.select(view.contenders(), |it| it.written.process == map.own()),
+            // None of these is readable, and the increment has seen them.
+            removes: view.contenders(),
             ends: Vec::new(),
         };
         self.submit(at, name, command, intent).map(drop)
@@ -80,9 +71,7 @@ impl Run<'_> {
         number: Option<i64>,
         ttl: Option<u64>,
     ) -> Checked<bool> {
-        let Some(clock) = self.clock_for(at, name)? else {
-            return Ok(false);
-        };
+        let clock = self.read_clock(at)?;
         let history = &self.keys[name];
         let mut intent = self.removal(at, name);
         intent.expiry = ttl.map(|ttl| clock + ttl);
@@ -115,9 +104,6 @@ impl Run<'_> {
     }
 
     pub(super) fn delete(&mut self, at: usize, name: &str) -> Checked {
-        if self.clock_for(at, name)?.is_none() {
-            return Ok(());
-        }
         let key = key(name);
         let siblings = self.cluster.node(at).siblings(&key);
         let has_text = siblings.iter().any(|it| it.policy != Policy::Merge);
@@ -169,6 +155,7 @@ impl Run<'_> {
             }
             return fail(Flaw::Lost, format!("n{at} has not written {name}"));
         };
+        let has_value = !matches!(intent.effect, Effect::Nothing);
         let operation = Operation {
             written,
             effect: intent.effect,
@@ -181,7 +168,9 @@ impl Run<'_> {
         self.note_operation(name, &operation);
         self.history(name).operations.push(operation);
         self.take_events()?;
-        self.check_expiry(at, name, written, intent.expiry)?;
+        if has_value {
+            self.check_expiry(at, name, written, intent.expiry)?;
+        }
         Ok(true)
     }
 
