@@ -43,7 +43,7 @@ pub(super) struct Operation {
     /// The operations that its node had received.
     pub(super) saw: Set,
     pub(super) removes: Set,
-    /// The expiries of the values that it removes.
+    /// The expiries of the values that it removes, and the ended ones that it inherits.
     pub(super) ends: Vec<u64>,
 }
 
@@ -57,8 +57,8 @@ pub(super) struct History {
     /// The operations that may reach a replica after it has collected a later tombstone, as rules
     /// M14a and M14b allow.
     pub(super) late: Set,
-    /// The increments that an import has removed.
-    pub(super) imported: Set,
+    /// The operations by which imports remove what their exports had seen.
+    pub(super) imports: Set,
 }
 
 /// Keeps totals below the size from which an import overwrites a counter.
@@ -97,6 +97,10 @@ impl History {
         let all = self.operations.iter().enumerate();
         all.map(|(index, it)| (only(index), it))
             .filter(move |(one, _)| set & one != 0)
+    }
+
+    pub(super) fn removed_by(&self, set: Set) -> Set {
+        self.iter(set).fold(0, |all, (_, it)| all | it.removes)
     }
 
     pub(super) fn select(&self, set: Set, wanted: impl Fn(&Operation) -> bool) -> Set {

@@ -7,9 +7,14 @@
 //! - An expiry is *ended* once a value with that expiry has been removed.
 //! - Of the last-write-wins writes, the one with the greatest stamp wins, even if it has expired.
 
+use std::collections::BTreeSet;
+
 use gossip_core::replica::{Map, Origin};
 
 use super::history::{Effect, Expiry, History, Operation, Set};
+
+/// How many earlier ended expiries a delete remembers (rule M30).
+const MAX_INHERITED_EXPIRIES: usize = 8;
 
 /// What the reads of a key return.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,6 +28,8 @@ pub(super) struct Content {
 pub(super) struct Share {
     pub(super) process: Origin,
     pub(super) increments: Set,
+    /// Those, and the ones that only an import has removed. The next delete ends their expiry too.
+    undeleted: Set,
     pub(super) expiry: Expiry,
     /// Whether it was put, and its process has not added to it.
     is_start_value: bool,
@@ -41,7 +48,7 @@ pub(super) struct View<'a> {
     history: &'a History,
     pub(super) known: Set,
     pub(super) removed: Set,
-    /// The shares that have increments left, including expired ones.
+    /// The shares that no delete has removed whole, including expired ones.
     shares: Vec<Share>,
 }
 
@@ -56,7 +63,8 @@ pub(super) fn later(one: Expiry, other: Expiry) -> Expiry {
 
 impl<'a> View<'a> {
     pub(super) fn new(history: &'a History, known: Set) -> Self {
-        let removed = (history.iter(known)).fold(0, |set, (_, it)| set | it.removes);
+        let removed = history.removed_by(known);
+        let replaced = history.removed_by(known & !history.imports);
         let mut shares: Vec<Share> = Vec::new();
         for (_, operation) in history.iter(known).rev() {
             let process = operation.written.process;
@@ -70,12 +78,13 @@ impl<'a> View<'a> {
                 shares.push(Share {
                     process,
                     increments: share & !removed,
+                    undeleted: share & !replaced,
                     expiry: operation.expiry,
                     is_start_value,
                 });
             }
         }
-        shares.retain(|it| it.increments != 0);
+        shares.retain(|it| it.undeleted != 0);
         Self {
             history,
             known,
@@ -85,7 +94,7 @@ impl<'a> View<'a> {
     }
 
     pub(super) fn readable_shares(&self, clock: u64) -> impl Iterator<Item = &Share> + Clone {
-        (self.shares.iter()).filter(move |it| is_ahead(it.expiry, clock))
+        (self.shares.iter()).filter(move |it| it.increments != 0 && is_ahead(it.expiry, clock))
     }
 
     pub(super) fn readable_increments(&self, clock: u64) -> Set {
@@ -100,11 +109,11 @@ impl<'a> View<'a> {
 
     /// Everything that a delete removes, including expired values.
     pub(super) fn values(&self) -> Set {
-        (self.shares.iter()).fold(self.contenders(), |set, it| set | it.increments)
+        (self.shares.iter()).fold(self.contenders(), |set, it| set | it.undeleted)
     }
 
     /// The expiries of the numbers, including past ones.
-    pub(super) fn share_expiries(&self) -> impl Iterator<Item = u64> {
+    fn share_expiries(&self) -> impl Iterator<Item = u64> {
         self.shares.iter().filter_map(|it| it.expiry)
     }
 
@@ -143,8 +152,24 @@ impl<'a> View<'a> {
         self.latest(held).map(|(_, it)| it)
     }
 
+    fn ended(&self) -> BTreeSet<u64> {
+        let ending = self.history.select(self.known, |it| !it.ends.is_empty());
+        let inherited = (self.history.iter(ending)).fold(0, |set, (_, it)| set | it.saw);
+        let latest = self.history.iter(ending & !inherited);
+        latest.flat_map(|(_, it)| it.ends.iter().copied()).collect()
+    }
+
     fn is_ended(&self, expiry: u64) -> bool {
-        (self.history.iter(self.known)).any(|(_, it)| it.ends.contains(&expiry))
+        self.ended().contains(&expiry)
+    }
+
+    /// The expiries that a delete ends or inherits.
+    pub(super) fn expiries_to_end(&self) -> Vec<u64> {
+        let mut ends: Vec<u64> = self.share_expiries().collect();
+        if !ends.is_empty() {
+            ends.extend(self.ended().into_iter().rev().take(MAX_INHERITED_EXPIRIES));
+        }
+        ends
     }
 
     /// When a new period ends, which is never at an ended expiry.

@@ -107,9 +107,10 @@ impl Run<'_> {
             removes: record.seen,
             ends: Vec::new(),
         };
+        let import = self.keys[name].next();
         // A node that has seen all of them only adds the difference.
         if self.submit(at, name, command, intent)? {
-            self.history(name).imported |= record.seen;
+            self.history(name).imports |= import;
         } else if unseen != 0 {
             let amounts: Vec<_> = self.keys[name].amounts(unseen).collect();
             let detail = format!("the import of {name} at n{at} does not remove {amounts:?}");

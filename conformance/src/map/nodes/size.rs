@@ -89,7 +89,7 @@ impl Run<'_> {
         };
         // A process keeps its own write if a delete has cut its share, or an import has removed it.
         let kept = processes(view.readable_increments(clock));
-        let mut unfolded = processes(history.imported);
+        let mut unfolded = processes(history.removed_by(history.imports));
         unfolded.extend(processes(view.removed).intersection(&kept));
         let expiries: BTreeSet<_> = view.readable_shares(clock).map(|it| it.expiry).collect();
         let max_writes = WRITES_PER_EXPIRY * expiries.len()

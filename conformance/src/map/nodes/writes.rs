@@ -123,7 +123,7 @@ impl Run<'_> {
             effect: Effect::Nothing,
             expiry: None,
             removes: view.values(),
-            ends: view.share_expiries().collect(),
+            ends: view.expiries_to_end(),
         }
     }
 
