@@ -45,7 +45,10 @@ impl Run<'_> {
             },
             expiry,
             // None of these is readable, and the increment has seen them.
-            removes: view.contenders(),
+            removes: view.contenders()
+                | history.select(self.own_operations(at, name), |it| {
+                    it.written.is_last_write_wins
+                }),
             ends: Vec::new(),
         };
         self.submit(at, name, command, intent).map(drop)
@@ -116,13 +119,20 @@ impl Run<'_> {
         self.submit(at, name, command, intent).map(drop)
     }
 
+    /// The earlier operations of a node's process. Its next write replaces their values, even on a
+    /// node that has missed their delete.
+    fn own_operations(&self, at: usize, name: &str) -> Set {
+        let (history, own) = (&self.keys[name], self.cluster.node(at).map().own());
+        history.select(history.all(), |it| it.written.process == own)
+    }
+
     /// The removal of all values that a node has seen.
     fn removal(&self, at: usize, name: &str) -> Intent {
         let view = self.view(at, name);
         Intent {
             effect: Effect::Nothing,
             expiry: None,
-            removes: view.values(),
+            removes: view.values() | self.own_operations(at, name),
             ends: view.expiries_to_end(),
         }
     }
