@@ -7,7 +7,7 @@ use postcard::take_from_bytes;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use super::counter::fold::mix;
+use super::counter::writer::mix;
 use super::delta::codec::EncodedItems;
 use super::section::{Section, is_reserved};
 use crate::base::hlc::Stamp;

@@ -4,7 +4,7 @@ use super::Queries;
 use super::diagnostic::Diagnostic;
 use super::finished::Outcome;
 use super::requester::NoAnswer;
-use super::responder::{Handled, QueryRequest, Reply};
+use super::responder::{Access, Handled, QueryRequest, Reply};
 use crate::base::logging::log_limited;
 use crate::base::origin::Origin;
 use crate::base::query_id::AnswerToken;
@@ -12,19 +12,6 @@ use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, QueryRespon
 use crate::protocol::trust::Source;
 use crate::wire::datagram::{Datagram, read_query};
 use crate::wire::message::{FailureCause, Message};
-
-/// Whether a request from a source may be delivered to the application.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Access {
-    Granted,
-    /// The source address is not known to belong to the member.
-    Unauthorised,
-    /// This node is leaving. It repeats its answers, and refuses new requests, so that the
-    /// requester can turn elsewhere.
-    Closed,
-    /// This node is not up yet. It ignores the request, which is retransmitted.
-    Unavailable,
-}
 
 /// What the node has to do after a query message has been handled.
 #[must_use]

@@ -48,7 +48,7 @@ pub(crate) use deferred::Deferred;
 #[cfg(feature = "std")]
 pub(crate) use requester::{Budget, NoAnswer};
 pub(crate) use requester::{NewQuery, Report, Requester};
-pub(crate) use responder::{Reply, Responder};
+pub(crate) use responder::{Access, Reply, Responder};
 
 /// The query component. See the [module](self).
 #[derive(Debug)]

@@ -14,7 +14,6 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::diagnostic::Diagnostic;
-use super::dispatch::Access;
 use super::finished::{Finished, Outcome, Record, Signature};
 use super::tally::Tally;
 use crate::api::command::CommandError;
@@ -90,6 +89,19 @@ impl QueryRequest<'_> {
     pub(super) fn timeout(&self) -> Duration {
         Duration::from_millis(self.left.into()).min(MAX_QUERY_TIMEOUT)
     }
+}
+
+/// Whether a request from a source may be delivered to the application.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    Granted,
+    /// The source address is not known to belong to the member.
+    Unauthorised,
+    /// This node is leaving. It repeats its answers, and refuses new requests, so that the
+    /// requester can turn elsewhere.
+    Closed,
+    /// This node is not up yet. It ignores the request, which is retransmitted.
+    Unavailable,
 }
 
 /// A response that is ready to send.

@@ -3,8 +3,8 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::fold::fingerprint;
 use super::marks::{Part, Progress, Remainder};
+use super::writer::fingerprint;
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy};
 use crate::base::origin::Origin;

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 
 use super::marks::{Part, Progress};
+use super::writer::{FINGERPRINT_MASK, Fingerprint};
 use crate::base::codec;
 use crate::base::key_value::{Policy, parse_count};
 use crate::base::origin::Origin;
@@ -29,25 +30,9 @@ const HEAD_WORDS: usize = 7;
 pub(super) const MAX_AGE: u64 = 3;
 /// The bit of a label that marks a final receipt. The two below it hold the age.
 const FINAL_BIT: u64 = 4;
-/// The bits of a label that hold the fingerprint.
-pub(super) const FINGERPRINT_MASK: u64 = (1 << 56) - 8;
-
-/// A 53-bit hash of an origin, whose lowest three bits are free.
-pub(super) type Fingerprint = u64;
 
 /// The anchor of a fold that has lost its own. Such a fold always counts.
 pub(super) const NO_ANCHOR: Fingerprint = 0;
-
-pub(super) const fn fingerprint(origin: Origin) -> Fingerprint {
-    mix(mix(origin.id.as_u64()) ^ origin.generation.stamp().to_bits()) & FINGERPRINT_MASK
-}
-
-/// The output function of SplitMix64.
-pub(crate) const fn mix(number: u64) -> u64 {
-    let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    number ^ (number >> 31)
-}
 
 /// When a writer started, in Unix milliseconds.
 pub(super) const fn started(origin: Origin) -> u64 {
@@ -252,18 +237,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::base::hlc::Stamp;
-    use crate::base::identity::{Generation, NodeId};
     use crate::model::replica::write::{CausalContext, MAX_CONTEXT_DOTS};
-
-    #[test]
-    fn the_fingerprint_of_an_origin_is_stable_across_releases() {
-        let origin = Origin {
-            id: NodeId::from_u64(1),
-            generation: Generation::new(Stamp::from_bits(2)),
-        };
-        assert_eq!(fingerprint(origin), 0x0030_b01c_2974_aee8);
-    }
 
     proptest! {
         #[test]

@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-use super::fold::{FINGERPRINT_MASK, Fingerprint, fingerprint};
+use super::writer::{FINGERPRINT_MASK, Fingerprint, fingerprint};
 use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::{Policy, parse_count};

@@ -10,7 +10,7 @@
 //!
 //! - `add` writes subtotals.
 //! - `resets` deletes them, and `marks` is the encoding of what that needs.
-//! - `fold` is the encoding of a fold.
+//! - `fold` is the encoding of a fold. Both name a process by its `writer` fingerprint.
 //! - `tally` is what the folds of a key add up to.
 //! - `pass` writes folds.
 
@@ -21,3 +21,4 @@ pub(super) mod pass;
 pub(super) mod reminders;
 pub(super) mod resets;
 mod tally;
+pub(super) mod writer;

@@ -10,11 +10,10 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::fold::{
-    Fingerprint, Fold, Head, MAX_AGE, NO_ANCHOR, Receipt, fingerprint, mix, started,
-};
+use super::fold::{Fold, Head, MAX_AGE, NO_ANCHOR, Receipt, started};
 use super::marks::{Part, Remainder};
 use super::tally::Tally;
+use super::writer::{Fingerprint, fingerprint, mix};
 use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::Policy;

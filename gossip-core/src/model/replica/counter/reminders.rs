@@ -3,9 +3,9 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::fold::fingerprint;
 use super::marks::{DeleteReceipt, HOUR_MS, Remainder, receipts_in};
 use super::resets::Receipts;
+use super::writer::fingerprint;
 use crate::base::hlc::Stamp;
 use crate::base::origin::Origin;
 use crate::model::replica::map::Map;

@@ -12,11 +12,12 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use super::fold::{Fingerprint, Fold, fingerprint};
+use super::fold::Fold;
 use super::marks::{
     DeleteReceipt, HOUR_MS, Part, ReceiptLimits, Remainder, ended_in, ended_mark, hour_of,
     receipts_in,
 };
+use super::writer::{Fingerprint, fingerprint};
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy};
 use crate::base::origin::Origin;

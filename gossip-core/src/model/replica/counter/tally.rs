@@ -2,9 +2,10 @@
 
 use alloc::vec::Vec;
 
-use super::fold::{Fingerprint, Fold, Head, MAX_AGE, NO_ANCHOR, Receipt, fingerprint, started};
+use super::fold::{Fold, Head, MAX_AGE, NO_ANCHOR, Receipt, started};
 use super::marks::{Part, Remainder};
 use super::resets::Receipts;
+use super::writer::{Fingerprint, fingerprint};
 use crate::base::origin::Origin;
 use crate::model::replica::map::Map;
 use crate::model::replica::storage::slab::WriteSlot;
