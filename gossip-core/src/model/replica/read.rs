@@ -187,8 +187,11 @@ impl Map {
         folds.sort_unstable_by_key(|(_, write)| write.dies_at());
         for alike in folds.chunk_by(|(_, one), (_, other)| one.dies_at() == other.dies_at()) {
             if let Some((total, (origin, write))) = self.read_folds(first, alike)
-                && let Some(reading) = self.reading(origin, &write)
+                && let Some(mut reading) = self.reading(origin, &write)
             {
+                if reading.counter_part().map(i128::from) != Some(total) {
+                    reading.total = i64::try_from(total).ok();
+                }
                 sum.add(Some(total));
                 sum.has_subtotal = true;
                 visit(reading);

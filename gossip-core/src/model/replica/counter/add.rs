@@ -124,6 +124,14 @@ impl Map {
         Ok(periods)
     }
 
+    /// An increment replaces its writer's last one, and all writes with another policy. None of those
+    /// is readable, but they would conflict with the counter.
+    fn context_of_addition(&self, first: WriteSlot) -> DotList {
+        self.context_of(first, Replaces::Own, |origin, write| {
+            write.policy != Policy::Merge || (origin == self.own && !write.is_reset())
+        })
+    }
+
     fn has_subtotal_or_fold(&self, first: WriteSlot, writer: Origin) -> bool {
         let mut writes = self.writes_of(first).filter(|(by, _)| *by == writer);
         writes.any(|(_, it)| it.is_fold() || Part::of_subtotal(writer, &it).is_some())
@@ -158,7 +166,9 @@ impl Map {
             expiry,
             rebase: None,
         });
-        let mut dots = first.map(|it| self.context_beside(it)).unwrap_or_default();
+        let mut dots = first
+            .map(|it| self.context_of_addition(it))
+            .unwrap_or_default();
         dots.push(start.base.to_base_mark(self.own));
         Ok(Addition {
             increment,

@@ -187,13 +187,13 @@ impl Map {
     }
 
     /// Whether a concurrent increment can include this write. The first increment of a node includes
-    /// the start value that it has put.
+    /// the start value that it has put. That of any other node may take over its expiry.
     fn needs_receipt(&self, origin: Origin, write: &Write<'_>) -> bool {
         let Some(part) = Part::of(origin, write) else {
             return write.is_fold();
         };
         let is_subtotal = write.lifetime.is_none() || part.base.is_some();
-        is_subtotal || origin != self.own
+        is_subtotal || origin != self.own || write.dies_at().is_some()
     }
 
     pub(super) fn append_merge_delete(

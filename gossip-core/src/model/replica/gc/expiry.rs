@@ -32,6 +32,11 @@ impl Map {
         self.expiries.expired_bytes()
     }
 
+    /// Sets by how much a writer's clock may be ahead without its values being erased early.
+    pub(crate) fn set_max_skew(&mut self, max_skew: Duration) {
+        self.expiries.max_skew_ms = millis(max_skew);
+    }
+
     /// The time by which reads decide expiry.
     pub(crate) const fn time(&self) -> UnixTime {
         self.wall
@@ -167,7 +172,7 @@ impl Map {
     /// that are due. Returns whether more may remain.
     fn pass_deadlines(&mut self, uptime: Duration) -> bool {
         for _ in 0..self.writes_per_step() {
-            match self.expiries.pass_deadline(uptime, &self.writes) {
+            match self.expiries.pass_deadline(uptime, self.wall, &self.writes) {
                 Some(Passed::Due(slot)) => self.erase(slot),
                 Some(Passed::Scheduled) => {}
                 None => return false,

@@ -35,6 +35,8 @@ pub(crate) struct Expiries {
     pub(super) longest_ttl_ms: u64,
     /// The earliest expiry that lay ahead at the last tick, or has been inserted since.
     pub(super) next: Option<UnixTime>,
+    /// A value that expires within this time is not erased yet, even if it was held for its TTL.
+    pub(super) max_skew_ms: u64,
 }
 
 impl Expiries {
@@ -116,7 +118,12 @@ impl Expiries {
     }
 
     /// Handles the earliest deadline that `uptime` has passed. `None` if there is none.
-    pub(super) fn pass_deadline(&mut self, uptime: Duration, slab: &Slab) -> Option<Passed> {
+    pub(super) fn pass_deadline(
+        &mut self,
+        uptime: Duration,
+        wall: UnixTime,
+        slab: &Slab,
+    ) -> Option<Passed> {
         let first = self.by_deadline.first().copied();
         let (deadline, slot) = first.filter(|(due, _)| has_passed(*due, uptime))?;
         self.by_deadline.pop_first();
@@ -124,11 +131,16 @@ impl Expiries {
             debug_assert!(false, "the index lists held writes");
             return Some(Passed::Scheduled);
         };
-        if deadline != UNSCHEDULED {
-            return Some(Passed::Due(slot));
-        }
         let position = (write.dies_at().unwrap_or(u64::MAX), slot);
-        let deadline = deadline_of(uptime, write.lifetime.unwrap_or(u64::MAX));
+        let left_ms = position.0.saturating_sub(wall.as_millis());
+        let deadline = if deadline == UNSCHEDULED {
+            deadline_of(uptime, write.lifetime.unwrap_or(u64::MAX))
+        } else if (1..=self.max_skew_ms).contains(&left_ms) {
+            // Its writer's clock was ahead, and other values of a counter may share this expiry.
+            deadline_of(uptime, left_ms)
+        } else {
+            return Some(Passed::Due(slot));
+        };
         self.by_expiry.insert(position, deadline);
         self.by_deadline.insert((deadline, slot));
         Some(Passed::Scheduled)
@@ -144,6 +156,7 @@ impl Expiries {
             expired_bytes,
             longest_ttl_ms,
             next: _,
+            max_skew_ms: _,
         } = self;
         let (mut positions, mut expired) = (BTreeSet::new(), 0);
         for (slot, held) in slab.all_slots() {

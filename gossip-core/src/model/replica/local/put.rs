@@ -172,7 +172,7 @@ impl Map {
 
     /// The causal context for [`put_beside`](Self::put_beside): what this replica's last write of
     /// the key replaced.
-    pub(in crate::model::replica) fn context_beside(&self, first: WriteSlot) -> DotList {
+    fn context_beside(&self, first: WriteSlot) -> DotList {
         self.context_of(first, Replaces::Own, |origin, write| {
             origin == self.own && !write.is_reset()
         })
