@@ -239,3 +239,23 @@ fn repeated_imports_leave_one_reminder() {
     cluster.pass(30 * SECOND);
     assert_totals(&cluster, 60);
 }
+
+#[test]
+fn repeated_imports_keep_the_receipts_of_an_earlier_delete() {
+    let mut cluster = Cluster::of(2).spare(1).form();
+    cluster.isolate([2]);
+    cluster.start(2);
+    add(&mut cluster, 1, 1000, None);
+    cluster.pass(SECOND);
+    cluster.isolate([1]);
+    add(&mut cluster, 1, 100, None);
+    cluster.delete(0, "hits");
+    for total in 1..=2 {
+        add(&mut cluster, 2, 1, None);
+        let receipts = cluster.node(2).counter_receipts(&key("hits"));
+        import(&mut cluster, 0, total, receipts);
+    }
+    cluster.heal();
+    cluster.pass(30 * SECOND);
+    assert_totals(&cluster, 102);
+}

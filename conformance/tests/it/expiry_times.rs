@@ -28,9 +28,12 @@ fn with_stores(nodes: usize) -> Cluster {
 
 #[test]
 fn a_value_is_hidden_in_the_millisecond_of_its_expiry() {
-    let mut cluster = Cluster::of(3).delay(Delay::constant(40 * MILLI)).form();
-    for ttl in [300, 1001, 1700, 2345].map(|it| it * MILLI) {
+    let mut cluster = Cluster::of(3).delay(Delay::constant(280 * MILLI)).form();
+    for ttl in [900, 1001, 1700, 2345].map(|it| it * MILLI) {
         put_for(&mut cluster, 0, "lease", ttl);
+        let now = cluster.node(0).wall_clock();
+        let expiry = cluster.node(0).get(&key("lease")).unwrap().expires_at;
+        assert_eq!(expiry, Some(now.saturating_add(ttl)));
         cluster.command(1, Command::add_with_ttl(key("hits"), 1, ttl));
         cluster.pass(ttl - MILLI);
         assert_eq!(["lease", "hits"].map(|it| readers(&cluster, it)), [3, 3]);
@@ -54,6 +57,8 @@ fn one_clock_within_the_skew_changes_no_ttl() {
             cluster.put(2, "unrelated", "x");
             cluster.put(1, "unrelated too", "x");
             cluster.pass(4 * SECOND);
+            // This is longer than any lead, and the next one shorter.
+            put_for(&mut cluster, writer, "session", 30 * SECOND);
             put_for(&mut cluster, writer, "lease", 4 * SECOND);
             for number in cluster.numbers() {
                 cluster.command(number, Command::add_with_ttl(key("hits"), 1, 8 * SECOND));
@@ -65,8 +70,25 @@ fn one_clock_within_the_skew_changes_no_ttl() {
             }
             cluster.pass(200 * MILLI);
             assert_eq!(["lease", "hits"].map(|it| readers(&cluster, it)), [0, 0]);
+            cluster.pass(25_800 * MILLI);
+            assert_eq!(readers(&cluster, "session"), 3);
+            cluster.pass(200 * MILLI);
+            assert_eq!(readers(&cluster, "session"), 0);
         }
     }
+}
+
+#[test]
+fn an_increment_after_the_delete_of_a_text_is_no_conflict() {
+    let mut cluster = Cluster::of(2).form();
+    cluster.put(0, "hits", "text");
+    cluster.delete(0, "hits");
+    cluster.pass(SECOND);
+    cluster.command(1, Command::add_with_ttl(key("hits"), 1, MINUTE));
+    cluster.pass(SECOND);
+    assert_eq!(cluster.node(0).count(&key("hits")), 1);
+    let is_conflict = |it: &Event| matches!(it, Event::Conflict { .. });
+    assert_eq!(cluster.count_events(is_conflict), 0);
 }
 
 #[test]

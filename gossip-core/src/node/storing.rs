@@ -157,6 +157,12 @@ impl Node {
         }
         node.stored = Some(Box::new(stored));
         node.review_join();
+        #[cfg(feature = "map")]
+        {
+            node.shared_map.on_wall_clock_set();
+            node.hide_expired();
+            node.apply_effects();
+        }
         Ok(node)
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use gossip_core::Command;
 use gossip_core::replica::{Origin, Write};
 
 use super::history::Effect;
@@ -40,6 +41,7 @@ fn expiry_of(write: &Write<'_>) -> Option<u64> {
 
 impl Run<'_> {
     pub(super) fn check_retention(&mut self) -> Checked {
+        self.end_waits_for_lost_keys()?;
         let due = self.earliest_clock() - MAX_RETENTION;
         let is_alone = |at: &usize| self.cluster.node(*at).metrics().live == 1;
         let mut intervals = COLLECTION_INTERVALS;
@@ -59,6 +61,17 @@ impl Run<'_> {
                 fail(Flaw::Oversized, detail)
             })
         })
+    }
+
+    /// Does what an operator must if all holders of some key have lost it.
+    fn end_waits_for_lost_keys(&mut self) -> Checked {
+        for at in self.running() {
+            self.await_sync(at)?;
+            if !self.cluster.node(at).is_map_synced() {
+                let _ = self.ask(at, Command::MarkSynced)?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn check_final_keys(&mut self) -> Checked {

@@ -20,9 +20,9 @@ use voters::Voters;
 /// clocks disagree, every round renews samples, so a reachable peer replaces it in that time.
 const DOUBTFUL_SAMPLE_INTERVALS: u32 = 10;
 
-/// Samples are as old as their datagrams, so clocks that seem to differ by this much probably agree.
+/// A clock that is behind the peers' by at most this much decides expiry by itself.
 #[cfg(feature = "map")]
-const USUAL_NETWORK_DELAY: Duration = Duration::from_millis(250);
+const TOLERATED_LAG: Duration = Duration::from_millis(250);
 
 /// The estimate of how the local wall clock relates to the cluster's.
 #[derive(Debug, Default)]
@@ -200,13 +200,15 @@ impl ClockSkew {
         let own = env.clock.wall(env.now);
         let median = self.cluster_time(env, members);
         let distance = Duration::from_millis(own.as_millis().abs_diff(median.as_millis()));
-        let is_credible = median < own
-            || (distance <= env.config.max_clock_skew && self.voters.count(env, members) > 1);
-        if is_credible && distance > USUAL_NETWORK_DELAY {
-            median
+        let is_outvoted = if median < own {
+            // Samples are as old as their datagrams, so a correct clock seems to be ahead.
+            distance > samples::MAX_NETWORK_DELAY
         } else {
-            own
-        }
+            distance > TOLERATED_LAG
+                && distance <= env.config.max_clock_skew
+                && self.voters.count(env, members) > 1
+        };
+        if is_outvoted { median } else { own }
     }
 
     /// Whether this node has a recent reading of a peer's clock.

@@ -23,7 +23,7 @@ pub(super) const MAX_CLOCK_SAMPLES: usize = 9;
 const CLOCK_SAMPLE_TTL: Duration = Duration::from_secs(600);
 
 /// The maximum expected delay of a datagram.
-const MAX_NETWORK_DELAY: Duration = Duration::from_secs(2);
+pub(super) const MAX_NETWORK_DELAY: Duration = Duration::from_secs(2);
 
 /// A sample of a peer's clock.
 #[derive(Clone, Copy, Debug)]

@@ -31,19 +31,27 @@ pub(super) enum Siblings<'a> {
     Keep(&'a Addition),
 }
 
-/// Whether a write, or any write of an atomic batch, may have a TTL.
+/// The clock that stamps a write or an atomic batch.
 #[derive(Clone, Copy)]
-pub(super) enum Lifetime {
-    Endless,
-    Limited,
+pub(super) enum Stamping {
+    Hybrid,
+    /// The hybrid clock, as long as the stamp precedes the end of this TTL, in milliseconds.
+    Within(u64),
+    /// The expiry clock. The stamp must decide no conflict.
+    ByExpiry,
 }
 
-impl Lifetime {
-    pub(super) fn of<T>(ttls: impl IntoIterator<Item = Option<T>>) -> Self {
-        match ttls.into_iter().flatten().next() {
-            Some(_) => Self::Limited,
-            None => Self::Endless,
+impl Stamping {
+    fn of(writes: &[LocalWrite<'_>]) -> Self {
+        // Even an increment without a TTL may join a counter that expires.
+        if writes
+            .iter()
+            .any(|it| matches!(it.others, Siblings::Keep(_)))
+        {
+            return Self::ByExpiry;
         }
+        let ttls = writes.iter().filter_map(|it| it.put.lifetime);
+        ttls.min().map_or(Self::Hybrid, Self::Within)
     }
 }
 
@@ -164,7 +172,10 @@ impl SharedMap {
             return Ok(());
         }
         let stamp = self.admit(env, members, clocks, effects, &writes)?;
-        let writes: Vec<_> = writes.iter().map(|write| (write.key, write.put)).collect();
+        let writes: Vec<_> = writes
+            .iter()
+            .map(|write| (write.key, self.timed(env, stamp, write.put)))
+            .collect();
         self.map.put_all(stamp, &writes);
         self.on_written(env, effects);
         Ok(())
@@ -338,17 +349,11 @@ impl SharedMap {
         if let Some(ahead) = clocks.next_stamp_excess(env, members, effects) {
             return Err(CommandError::ClockAhead { ahead });
         }
-        let puts = writes
-            .iter()
-            .filter(|it| !matches!(it.others, Siblings::Keep(_)));
-        if let Some(ttl) = puts.filter_map(|it| it.put.lifetime).min() {
+        let stamping = Stamping::of(writes);
+        if let Stamping::Within(ttl) = stamping {
             clocks.check_ttl(env, members, effects, Duration::from_millis(ttl))?;
         }
-        let lifetime = match writes.first().map(|it| it.others) {
-            Some(Siblings::Keep(_)) => Lifetime::Limited,
-            _ => Lifetime::of(writes.iter().map(|it| it.put.lifetime)),
-        };
-        let next = self.next_stamp(env, effects, lifetime);
+        let next = self.next_stamp(env, effects, stamping);
         let mut max_bytes = 0_usize;
         for &write in writes {
             let LocalWrite { put, others, .. } = write;
@@ -366,16 +371,26 @@ impl SharedMap {
             max_bytes,
             &CapacityForecast::default(),
         )?;
-        Ok(self.begin_write(env, effects, lifetime))
+        Ok(self.begin_write(env, effects, stamping))
     }
 
     /// The stamp that [`begin_write`](Self::begin_write) would return.
-    pub(super) fn next_stamp(&self, env: &Env, effects: &Effects, lifetime: Lifetime) -> Stamp {
+    pub(super) fn next_stamp(&self, env: &Env, effects: &Effects, stamping: Stamping) -> Stamp {
         let hybrid = effects.hlc.next(&env.clock, env.now);
-        match lifetime {
-            Lifetime::Endless => hybrid,
-            Lifetime::Limited => self.expiry_clock.next_stamp(env, &self.map, hybrid),
-        }
+        let max_lead_ms = match stamping {
+            Stamping::Hybrid => return hybrid,
+            Stamping::Within(ttl) => ttl.saturating_sub(1),
+            Stamping::ByExpiry => 0,
+        };
+        self.expiry_clock
+            .next_stamp(env, &self.map, hybrid, max_lead_ms)
+    }
+
+    /// A put whose TTL begins now, for a write with this stamp.
+    fn timed<'a>(&self, env: &Env, stamp: Stamp, put: Put<'a>) -> Put<'a> {
+        let ttl = put.lifetime;
+        let lifetime = ttl.map(|ttl| self.expiry_clock.encoded_ttl(env, &self.map, stamp, ttl));
+        Put { lifetime, ..put }
     }
 
     /// Prepares the own log for a write, and returns its stamp.
@@ -383,11 +398,11 @@ impl SharedMap {
         &mut self,
         env: &Env,
         effects: &mut Effects,
-        lifetime: Lifetime,
+        stamping: Stamping,
     ) -> Stamp {
         keep_own_log_open(env, effects, &mut self.map, OwnLog::Sound);
         debug_assert!(!self.map.is_outdated(), "other nodes accept the own log");
-        let stamp = self.next_stamp(env, effects, lifetime);
+        let stamp = self.next_stamp(env, effects, stamping);
         let hybrid = effects.hlc.tick(&env.clock, env.now);
         if stamp > hybrid {
             // The expiry clock is within the allowed skew, so this is never refused.
@@ -406,7 +421,8 @@ impl SharedMap {
         write: LocalWrite<'_>,
     ) -> Result<(), CommandError> {
         let stamp = self.admit(env, members, clocks, effects, &[write])?;
-        self.map.put(stamp, write.key, write.put);
+        let put = self.timed(env, stamp, write.put);
+        self.map.put(stamp, write.key, put);
         self.on_written(env, effects);
         Ok(())
     }

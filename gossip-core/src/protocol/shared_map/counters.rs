@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::commands::{Lifetime, LocalWrite, Siblings};
+use super::commands::{LocalWrite, Siblings, Stamping};
 use super::machine::SharedMap;
 use crate::api::command::CommandError;
 use crate::base::hlc::Stamp;
@@ -48,8 +48,7 @@ impl SharedMap {
         if let Some(ttl) = ttl {
             clocks.check_ttl(env, members, effects, ttl)?;
         }
-        // Even an increment without a TTL may join a counter that expires.
-        let next = self.next_stamp(env, effects, Lifetime::Limited);
+        let next = self.next_stamp(env, effects, Stamping::ByExpiry);
         let addition = self.plan_addition(next, key, (by, ttl))?;
         let write = LocalWrite {
             key,

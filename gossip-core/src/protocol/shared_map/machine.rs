@@ -79,7 +79,6 @@ impl SharedMap {
     pub(crate) fn new(id: NodeId, generation: Generation, config: &Config) -> Self {
         let own = Origin { id, generation };
         let mut map = Map::new(own, &config.cluster, usize::from(config.event_queue));
-        map.set_max_skew(config.max_clock_skew);
         map.set_receipt_limits(ReceiptLimits {
             max_age: config.gc_grace,
             max_count: usize::try_from(config.max_tombstones).unwrap_or(usize::MAX),

@@ -1,6 +1,6 @@
 //! Writes this node's member state, keeps it published, and ends that of departed members.
 
-use super::commands::{Lifetime, distinct_operations};
+use super::commands::{Stamping, distinct_operations};
 use super::limits::{check_write_size, max_map, used_bytes};
 use super::machine::SharedMap;
 use super::reclaim::orphans::committed_bytes;
@@ -41,11 +41,21 @@ impl SharedMap {
         if let Some(ahead) = clocks.next_stamp_excess(env, members, effects) {
             return Err(CommandError::ClockAhead { ahead });
         }
-        let ttls = operations.iter().map(|it| match it {
-            BatchOperation::Put { lifetime, .. } => *lifetime,
-            BatchOperation::Delete { .. } => None,
-        });
-        let stamp = self.begin_write(env, effects, Lifetime::of(ttls));
+        let has_ttl = |it: &&BatchOperation| {
+            matches!(
+                it,
+                BatchOperation::Put {
+                    lifetime: Some(_),
+                    ..
+                }
+            )
+        };
+        let stamping = if operations.iter().any(has_ttl) {
+            Stamping::ByExpiry
+        } else {
+            Stamping::Hybrid
+        };
+        let stamp = self.begin_write(env, effects, stamping);
         (self.own_state).update(env.now, &mut self.map, stamp, env.generation, &operations);
         self.on_written(env, effects);
         Ok(())
@@ -102,7 +112,7 @@ impl SharedMap {
             "repair",
             "published the member state again"
         );
-        let stamp = self.begin_write(env, effects, Lifetime::Endless);
+        let stamp = self.begin_write(env, effects, Stamping::Hybrid);
         self.own_state
             .publish(env.now, &mut self.map, stamp, env.generation);
         self.on_written(env, effects);
@@ -132,7 +142,7 @@ impl SharedMap {
             return;
         }
         for section in ending {
-            let stamp = self.begin_write(env, effects, Lifetime::Endless);
+            let stamp = self.begin_write(env, effects, Stamping::Hybrid);
             self.map.end_section(stamp, section);
         }
         self.on_written(env, effects);

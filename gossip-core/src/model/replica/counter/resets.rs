@@ -249,8 +249,9 @@ impl Map {
         self.move_retiring_key(key);
         let mut dots = DotList::new();
         if let Some(first) = self.first_of(key) {
-            let reminders = self.resets_of(first).filter(is_reminder);
-            let earlier: Receipts = reminders.flat_map(|it| receipts_in(it.context)).collect();
+            // The dot of a reminder also covers the earlier resets of its writer.
+            let earlier = self.receipts_of(first);
+            let ended: BTreeSet<u64> = self.ended_expiries(first).collect();
             // These are still in use, however old they are.
             let observed = self.observed(first, hour, ReceiptLimits::NONE);
             let used = earlier
@@ -259,6 +260,7 @@ impl Map {
             receipts = receipts.iter().chain(used).collect();
             receipts = receipts.inherit(earlier, hour, self.receipt_limits);
             dots = self.context_of(first, Replaces::Context, |_, it| is_reminder(it));
+            dots.extend(ended.into_iter().map(ended_mark));
         }
         dots.extend(receipts.marks());
         Some(self.append_merge_delete(stamp, key, Replaces::Context, &dots))

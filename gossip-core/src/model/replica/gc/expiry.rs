@@ -32,9 +32,15 @@ impl Map {
         self.expiries.expired_bytes()
     }
 
-    /// Sets by how much a writer's clock may be ahead without its values being erased early.
-    pub(crate) fn set_max_skew(&mut self, max_skew: Duration) {
-        self.expiries.max_skew_ms = millis(max_skew);
+    /// Keeps the values that expire after the `earliest` known clock, unless that clock or their
+    /// expiry is beyond the allowed skew.
+    pub(crate) fn set_earliest_clock(&mut self, earliest: UnixTime, max_skew: Duration) {
+        let (now, max_skew) = (self.wall.as_millis(), millis(max_skew));
+        let earliest = earliest
+            .as_millis()
+            .clamp(now.saturating_sub(max_skew), now);
+        let latest = now.saturating_add(max_skew);
+        self.expiries.unsettled = earliest.saturating_add(1)..latest.saturating_add(1);
     }
 
     /// The time by which reads decide expiry.
@@ -172,7 +178,7 @@ impl Map {
     /// that are due. Returns whether more may remain.
     fn pass_deadlines(&mut self, uptime: Duration) -> bool {
         for _ in 0..self.writes_per_step() {
-            match self.expiries.pass_deadline(uptime, self.wall, &self.writes) {
+            match self.expiries.pass_deadline(uptime, &self.writes) {
                 Some(Passed::Due(slot)) => self.erase(slot),
                 Some(Passed::Scheduled) => {}
                 None => return false,

@@ -35,8 +35,9 @@ pub(crate) struct Expiries {
     pub(super) longest_ttl_ms: u64,
     /// The earliest expiry that lay ahead at the last tick, or has been inserted since.
     pub(super) next: Option<UnixTime>,
-    /// A value that expires within this time is not erased yet, even if it was held for its TTL.
-    pub(super) max_skew_ms: u64,
+    /// The expiries, in Unix milliseconds, that some allowed clock has yet to reach. Such a value is
+    /// not erased yet, even if it was held for its TTL.
+    pub(super) unsettled: Range<u64>,
 }
 
 impl Expiries {
@@ -118,12 +119,7 @@ impl Expiries {
     }
 
     /// Handles the earliest deadline that `uptime` has passed. `None` if there is none.
-    pub(super) fn pass_deadline(
-        &mut self,
-        uptime: Duration,
-        wall: UnixTime,
-        slab: &Slab,
-    ) -> Option<Passed> {
+    pub(super) fn pass_deadline(&mut self, uptime: Duration, slab: &Slab) -> Option<Passed> {
         let first = self.by_deadline.first().copied();
         let (deadline, slot) = first.filter(|(due, _)| has_passed(*due, uptime))?;
         self.by_deadline.pop_first();
@@ -132,12 +128,11 @@ impl Expiries {
             return Some(Passed::Scheduled);
         };
         let position = (write.dies_at().unwrap_or(u64::MAX), slot);
-        let left_ms = position.0.saturating_sub(wall.as_millis());
         let deadline = if deadline == UNSCHEDULED {
             deadline_of(uptime, write.lifetime.unwrap_or(u64::MAX))
-        } else if (1..=self.max_skew_ms).contains(&left_ms) {
-            // Its writer's clock was ahead, and other values of a counter may share this expiry.
-            deadline_of(uptime, left_ms)
+        } else if self.unsettled.contains(&position.0) {
+            // Other values of a counter may share this expiry, and must not outlive this one.
+            deadline_of(uptime, position.0.saturating_sub(self.unsettled.start))
         } else {
             return Some(Passed::Due(slot));
         };
@@ -156,7 +151,7 @@ impl Expiries {
             expired_bytes,
             longest_ttl_ms,
             next: _,
-            max_skew_ms: _,
+            unsettled: _,
         } = self;
         let (mut positions, mut expired) = (BTreeSet::new(), 0);
         for (slot, held) in slab.all_slots() {

@@ -129,6 +129,8 @@ impl Reclaim {
     ) {
         // Erasing is irreversible, so it never relies on a time that the own clock has not reached.
         let now = map.time().min(env.clock.wall(env.now));
+        let [earliest, _] = clocks.range(env);
+        map.set_earliest_clock(earliest, env.config.max_clock_skew);
         self.retry_at_bytes = 0;
         let cluster_size = self.count_members(members);
         // A node that has never learned a member must not presume that there is none.
@@ -147,7 +149,6 @@ impl Reclaim {
         self.rounds_until_count = self.rounds_until_count.saturating_sub(1);
         // A cut-off node with a wrong clock could count its own restarts.
         let has_checked_clock = || {
-            let [earliest, _] = clocks.range(env);
             let agrees = now <= earliest.saturating_add(env.config.max_clock_skew);
             voters <= 1 || agrees && clocks.knows_peer_clock(env)
         };

@@ -3,8 +3,8 @@
 //! # Invariants
 //!
 //! - A timer is set no later than the next expiry, so that a value is hidden at once.
-//! - A write with a TTL is stamped by this clock. The hybrid clock would add the lead of the fastest
-//!   peer to its TTL.
+//! - A write expires one TTL after this clock's time, although its stamp has the lead of the fastest
+//!   peer. Its encoded TTL is shorter by that lead, or its stamp is earlier.
 //! - Consecutive local writes have different stamps, unless they are one atomic batch (rule M24a).
 
 use core::time::Duration;
@@ -80,22 +80,41 @@ impl ExpiryClock {
         effects.timers.set(Timer::Expiry, due);
     }
 
-    /// The stamp of the next write with a TTL, given the `hybrid` one of any other write.
-    pub(crate) fn next_stamp(&self, env: &Env, map: &Map, hybrid: Stamp) -> Stamp {
-        let now = self.time(env, map, env.now);
-        let distance = Duration::from_millis(now.as_millis().abs_diff(hybrid.time().as_millis()));
-        // Beyond the allowed skew, either clock may be the wrong one.
-        if distance.is_zero() || distance > env.config.max_clock_skew {
+    /// The stamp of the next write with a TTL. That is the `hybrid` one, unless it is behind this
+    /// clock, or ahead of it by more than `max_lead_ms`.
+    pub(crate) fn next_stamp(
+        &self,
+        env: &Env,
+        map: &Map,
+        hybrid: Stamp,
+        max_lead_ms: u64,
+    ) -> Stamp {
+        let now = self.time(env, map, env.now).as_millis();
+        let hybrid_ms = hybrid.time().as_millis();
+        let time = hybrid_ms.clamp(now, now.saturating_add(max_lead_ms));
+        if time == hybrid_ms || !is_within_skew(env, now.abs_diff(hybrid_ms)) {
             return hybrid;
         }
-        let mut stamp = Stamp::at(now);
-        if self.last_issued.time() == now {
+        let mut stamp = Stamp::at(UnixTime::from_millis(time));
+        if self.last_issued.time() == stamp.time() {
             stamp = self.last_issued.next();
         }
         if stamp == self.last_stamp {
             stamp = stamp.next();
         }
         stamp
+    }
+
+    /// The TTL to encode in a write with this stamp, so that it expires after `ttl_ms`.
+    pub(crate) fn encoded_ttl(&self, env: &Env, map: &Map, stamp: Stamp, ttl_ms: u64) -> u64 {
+        let now = self.time(env, map, env.now).as_millis();
+        let lead_ms = stamp.time().as_millis().saturating_sub(now);
+        // The longest TTL never ends.
+        if ttl_ms < u64::MAX && is_within_skew(env, lead_ms) {
+            ttl_ms.saturating_sub(lead_ms)
+        } else {
+            ttl_ms
+        }
     }
 
     /// Records the stamp of a local write.
@@ -105,4 +124,9 @@ impl ExpiryClock {
             self.last_issued = stamp;
         }
     }
+}
+
+/// Beyond the allowed skew, either of two clocks may be the wrong one.
+fn is_within_skew(env: &Env, distance_ms: u64) -> bool {
+    Duration::from_millis(distance_ms) <= env.config.max_clock_skew
 }
