@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use conformance::sim::Durability;
 use conformance::testkit::{Cluster, MINUTE, SECOND, key, value};
+use gossip_core::replica::{CausalContext, Replaces};
 use gossip_core::{Command, Policy};
 
 const MONTH: Duration = Duration::from_secs(31 * 24 * 3600);
@@ -258,4 +259,34 @@ fn repeated_imports_keep_the_receipts_of_an_earlier_delete() {
     cluster.heal();
     cluster.pass(30 * SECOND);
     assert_totals(&cluster, 102);
+}
+
+#[test]
+fn an_export_with_a_receipt_for_a_fold_has_seen_all_of_it() {
+    const HOURS: u64 = 1 << 16;
+    let mut cluster = Cluster::of(2).spare(1).disks(Durability::Synced).form();
+    deploy(&mut cluster, 1, Some(MONTH));
+    cluster.until(5 * MINUTE, |it| has_fold(it, 0));
+    // Release 0.12.0 exports the receipts of the held writes, but not those that a fold lists.
+    let node = cluster.node(0);
+    let exported = node.counter_receipts(&key("hits"));
+    let mut held = node.map().held().filter(|(_, write)| write.is_fold());
+    let fold = held.next().unwrap().1;
+    assert_eq!(fold.replaces, Replaces::Own);
+    let total: u64 = str::from_utf8(fold.value.unwrap())
+        .unwrap()
+        .parse()
+        .unwrap();
+    let own = CausalContext(&exported)
+        .into_iter()
+        .filter(|(mark, field)| (mark.id.as_u64(), field / HOURS) == (total, fold.version));
+    let receipts = CausalContext::encode(&own.collect::<Vec<_>>());
+    drop(held);
+    let key = key("hits");
+    cluster.isolate([2]);
+    cluster.start(2);
+    cluster.command(2, Command::ImportReceipts { key, receipts });
+    cluster.heal();
+    cluster.pass(10 * SECOND);
+    assert_totals(&cluster, 10 - total.cast_signed());
 }

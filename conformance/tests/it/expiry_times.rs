@@ -78,6 +78,55 @@ fn one_clock_within_the_skew_changes_no_ttl() {
     }
 }
 
+/// Writes a lease and a counter on the second node, and checks how long the first one reads them.
+#[track_caller]
+fn assert_ttl_is_exact(cluster: &mut Cluster, after_writes: impl FnOnce(&mut Cluster)) {
+    put_for(cluster, 1, "lease", 30 * SECOND);
+    cluster.command(1, Command::add_with_ttl(key("hits"), 1, 30 * SECOND));
+    after_writes(cluster);
+    let reads =
+        |cluster: &Cluster| ["lease", "hits"].map(|it| cluster.node(0).get(&key(it)).is_some());
+    cluster.pass(29_900 * MILLI);
+    assert_eq!(reads(cluster), [true; 2]);
+    cluster.pass(200 * MILLI);
+    assert_eq!(reads(cluster), [false; 2]);
+}
+
+#[test]
+fn old_clock_samples_after_a_pause_or_a_sleep_change_no_ttl() {
+    for stop in [Cluster::pause, Cluster::sleep] {
+        for delay in [1, 500, 1500, 4000] {
+            let mut cluster = Cluster::of(3).form();
+            put_for(&mut cluster, 0, "earlier", 11 * SECOND);
+            cluster.pass(SECOND);
+            stop(&mut cluster, 1);
+            cluster.pass(12 * SECOND);
+            cluster.take_events();
+            cluster.resume(1);
+            cluster.pass(delay * MILLI);
+            let is_written = |it: &Event| matches!(it, Event::MapChanged { new: Some(_), .. });
+            assert_eq!(cluster.count_events(is_written), 0);
+            assert_ttl_is_exact(&mut cluster, |_| ());
+        }
+    }
+}
+
+#[test]
+fn a_slow_peer_shortens_no_ttl_while_the_other_one_restarts() {
+    for has_restarted in [false, true] {
+        let mut cluster = Cluster::of(3).seeds(0..3).form();
+        cluster.set_clock(2, -25_000);
+        cluster.pass(MINUTE);
+        cluster.leave(0);
+        cluster.pass(5 * SECOND);
+        if has_restarted {
+            cluster.restart(1);
+        }
+        cluster.pass(40 * SECOND);
+        assert_ttl_is_exact(&mut cluster, |it| it.restart(0));
+    }
+}
+
 #[test]
 fn an_increment_after_the_delete_of_a_text_is_no_conflict() {
     let mut cluster = Cluster::of(2).form();

@@ -43,7 +43,15 @@ impl Node {
             .forecast(&self.env, &self.members, stamp, forecast, command)
     }
 
-    /// The time by which TTLs begin and end: the wall clock, corrected by the clocks of the peers.
+    /// The time at which a TTL would begin. It is later than [`Node::expiry_time`] if the peers'
+    /// clocks are earlier, but do not outvote this node's.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ttl_start(&self) -> crate::UnixTime {
+        self.shared_map.ttl_start(&self.env)
+    }
+
+    /// The time by which reads decide expiry: the wall clock, corrected by the clocks of the peers.
     #[doc(hidden)]
     #[must_use]
     pub fn expiry_time(&self) -> crate::UnixTime {

@@ -9,7 +9,7 @@ use hashbrown::HashTable;
 use serde::{Deserialize, Serialize};
 
 use super::arena::Arena;
-use super::records::{BadLine, Expiry, IfCut, Record, RecordReader};
+use super::records::{BadLine, Expiry, IfCut, Record, RecordReader, now_ms};
 
 /// The bytes of a stored write besides its key, value and variable-length integers.
 const WRITE_FIXED_BYTES: usize = 13;
@@ -84,7 +84,7 @@ impl RecordSet {
             let bad = |sentence| BadLine { line, sentence };
             let bytes = key.len() + record.value.len() + WRITE_FIXED_BYTES;
             total += bytes + record.receipts.len();
-            if !record.is_sibling && !record.expiry.has_passed() {
+            if !record.is_sibling && !record.expiry.has_passed(now_ms()) {
                 live += bytes;
             }
             if live > max_live || total > max_total {

@@ -144,10 +144,6 @@ pub(crate) enum Expiry {
 }
 
 impl Expiry {
-    pub(crate) fn remaining(self) -> Option<Duration> {
-        self.remaining_at(now_ms())
-    }
-
     pub(crate) const fn remaining_at(self, now_ms: u64) -> Option<Duration> {
         match self {
             Self::Never => None,
@@ -156,8 +152,8 @@ impl Expiry {
         }
     }
 
-    pub(crate) fn has_passed(self) -> bool {
-        self.remaining().is_some_and(|ttl| ttl.is_zero())
+    pub(crate) fn has_passed(self, now_ms: u64) -> bool {
+        self.remaining_at(now_ms).is_some_and(|ttl| ttl.is_zero())
     }
 }
 

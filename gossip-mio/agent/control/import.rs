@@ -111,7 +111,10 @@ impl Control {
         }
         for (first, record) in plan.records.iter().filter(|(_, line)| !line.is_sibling) {
             let lines = std::iter::once((first, record)).chain(plan.records.siblings(first));
-            let mut live = lines.clone().filter(|(_, line)| !line.expiry.has_passed());
+            let now = self.ttl_start_ms();
+            let mut live = lines
+                .clone()
+                .filter(|(_, line)| !line.expiry.has_passed(now));
             let Some((position, newest)) = live.next() else {
                 plan.expired += 1;
                 continue;
@@ -158,7 +161,7 @@ impl Control {
         let (mut written, mut reported) = (0_usize, Instant::now());
         for record in plan.records_to_write() {
             let line = record.line;
-            if record.expiry.has_passed() {
+            if record.expiry.has_passed(self.ttl_start_ms()) {
                 continue;
             }
             let result = self.write_record(record);
@@ -197,17 +200,21 @@ impl Control {
             record.counter.is_some() && (has_receipts || record.expiry == Expiry::Never);
         let is_total = is_counter && matches!(command, Command::Put { .. });
         self.handle.command(command)?;
-        if !is_total || record.expiry.has_passed() {
+        if !is_total || record.expiry.has_passed(self.ttl_start_ms()) {
             return Ok(());
         }
         // A total that had to be put becomes a counter with the first addition.
         self.handle.command(Command::Add { key, by: 0 })
     }
 
+    /// When the TTL of a write would begin, which differs from a wrong system clock.
+    fn ttl_start_ms(&self) -> u64 {
+        self.handle.read(Node::ttl_start).as_millis()
+    }
+
     /// The command that writes a record, or `None` if the record has expired.
     fn command_for(&self, record: &Record) -> Option<Command> {
-        let now = self.handle.read(Node::expiry_time);
-        let lifetime = record.expiry.remaining_at(now.as_millis());
+        let lifetime = record.expiry.remaining_at(self.ttl_start_ms());
         if lifetime.is_some_and(|ttl| ttl.is_zero()) {
             return None;
         }

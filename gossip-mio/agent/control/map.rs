@@ -11,7 +11,7 @@ use super::Control;
 use crate::api::Timed;
 use crate::api::data::MapEntry;
 use crate::base::export_marks::ExportWriter;
-use crate::base::records::{RecordLine, expires_ms, export_lines, now_ms};
+use crate::base::records::{RecordLine, expires_ms, export_lines};
 use crate::http::message::Request;
 use crate::http::refusal::Refusal;
 use crate::output::map;
@@ -178,7 +178,8 @@ fn visible_or_refusal<'a>(node: &'a Node, key: &Key) -> Result<Vec<Reading<'a>>,
 fn entry_of(node: &Node, key: &str, reading: &Reading<'_>, value: gossip_core::Value) -> MapEntry {
     let (writer, expires_ms) = (reading.writer.id, expires_ms(reading));
     let bytes = reading.total.map_or(reading.value.len(), |_| value.len());
-    let ttl = |at: u64| Duration::from_millis(at.saturating_sub(now_ms())).as_secs_f64();
+    let now = node.expiry_time().as_millis();
+    let ttl = |at: u64| Duration::from_millis(at.saturating_sub(now)).as_secs_f64();
     MapEntry {
         key: key.to_owned(),
         counter: value.as_counter().is_some(),

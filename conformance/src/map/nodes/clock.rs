@@ -1,4 +1,4 @@
-//! A node's read clock, by which TTLs begin and end: its wall clock, or the median of its peers'.
+//! A node's read clock, by which TTLs end: its wall clock, or the median of its peers'.
 //!
 //! The median depends on which samples have arrived, and how long they took. The checker therefore
 //! asks the node, and requires that the answer is the clock of some host.
@@ -44,6 +44,17 @@ impl Run<'_> {
     pub(super) fn needs_read_clock(&self, view: &View<'_>) -> bool {
         let range = self.earliest_clock()..=self.latest_clock();
         view.expiries().any(|expiry| range.contains(&expiry))
+    }
+
+    /// When a TTL begins, after [`read_clock`](Self::read_clock): at that clock or the wall clock.
+    pub(super) fn ttl_start(&self, at: usize) -> Checked<u64> {
+        let node = self.cluster.node(at);
+        let (start, clock) = (node.ttl_start().as_millis(), node.expiry_time().as_millis());
+        if start != clock && !(self.wall(at)..=self.wall(at) + MAX_STALL).contains(&start) {
+            let detail = format!("n{at} begins a TTL at {start}, and reads by {clock}");
+            return fail(Flaw::Mistimed, detail);
+        }
+        Ok(start)
     }
 
     pub(super) fn read_clock(&mut self, at: usize) -> Checked<u64> {

@@ -185,14 +185,14 @@ impl<'a> View<'a> {
         &self,
         map: &Map,
         clock: u64,
-        ttl: Option<u64>,
+        ttl_end: Option<u64>,
     ) -> Result<(Set, Expiry), Refusal> {
         if self.content(map, clock).text.is_some() {
             return Err(Refusal::NoCounter);
         }
         let shares = self.readable_shares(clock);
         let is_permanent = shares.clone().any(|it| it.expiry.is_none());
-        if is_permanent && ttl.is_some() {
+        if is_permanent && ttl_end.is_some() {
             return Err(Refusal::NeverExpires);
         }
         let own = shares.clone().find(|it| it.process == map.own());
@@ -212,7 +212,7 @@ impl<'a> View<'a> {
         });
         let expiry = (own.filter(|at| !self.is_ended(*at)))
             .or_else(|| all.clone().filter(|at| !self.is_ended(*at)).max())
-            .or_else(|| ttl.map(|ttl| self.new_period(clock + ttl)))
+            .or_else(|| ttl_end.map(|at| self.new_period(at)))
             .or(own)
             .or_else(|| all.max());
         Ok((kept, expiry))

@@ -78,11 +78,10 @@ impl Run<'_> {
             if !self.keys[name].has_capacity() {
                 continue;
             }
-            let clock = self.read_clock(at)?;
+            self.read_clock(at)?;
+            let clock = self.ttl_start(at)?;
             let node = self.cluster.node(at);
-            let has_expired = record
-                .expiry
-                .is_some_and(|it| it <= clock.max(self.wall(at)));
+            let has_expired = record.expiry.is_some_and(|it| it <= clock);
             let is_refused = content_of(node, name).text.is_some()
                 || (!record.is_counter && node.siblings(&key(name)).len() > 1);
             if !has_expired && !is_refused && !record.is_held_by(node) {
@@ -104,7 +103,8 @@ impl Run<'_> {
         let intent = Intent {
             effect: Effect::Nothing,
             expiry: None,
-            removes: record.seen,
+            // Like a delete, it passes on what its node knows to be removed.
+            removes: record.seen | view.removed,
             ends: Vec::new(),
         };
         let import = self.keys[name].next();

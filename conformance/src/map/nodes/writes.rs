@@ -27,13 +27,14 @@ pub(super) struct Intent {
 impl Run<'_> {
     pub(super) fn add(&mut self, at: usize, name: &str, by: i64, ttl: Option<u64>) -> Checked {
         let clock = self.read_clock(at)?;
+        let start = self.ttl_start(at)?;
         let command = match ttl.map(Duration::from_millis) {
             Some(lifetime) => Command::add_with_ttl(key(name), by, lifetime),
             None => Command::Add { key: key(name), by },
         };
         let (view, history) = (self.view(at, name), &self.keys[name]);
         let map = self.cluster.node(at).map();
-        let (kept, expiry) = match view.add(map, clock, ttl) {
+        let (kept, expiry) = match view.add(map, clock, ttl.map(|ttl| start + ttl)) {
             Ok(planned) => planned,
             Err(refusal) => return self.expect_refusal(at, command, refusal),
         };
@@ -74,10 +75,11 @@ impl Run<'_> {
         number: Option<i64>,
         ttl: Option<u64>,
     ) -> Checked<bool> {
-        let clock = self.read_clock(at)?;
+        self.read_clock(at)?;
+        let start = self.ttl_start(at)?;
         let history = &self.keys[name];
         let mut intent = self.removal(at, name);
-        intent.expiry = ttl.map(|ttl| clock + ttl);
+        intent.expiry = ttl.map(|ttl| start + ttl);
         let (text, policy) = if let Some(amount) = number {
             let share = history.next();
             intent.effect = Effect::Count {

@@ -40,6 +40,9 @@ pub enum Replaces {
 /// integer that was put with [`Policy::Merge`] as a plain value (rule M3b).
 pub(super) const ENDLESS_TTL: u64 = u64::MAX;
 
+/// The generation and the version of the last dot in the context of a fold.
+pub(super) const FOLD_END: [u8; 9] = [3, 0, 0, 0, 0, 0, 0, 0xff, 1];
+
 /// One write of a key. Its `Origin` (the writer's node id and generation) and its version identify
 /// it permanently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -184,7 +187,9 @@ impl<'a> Write<'a> {
     /// Whether the write stands for several subtotals of a counter (rule M26).
     #[must_use]
     pub fn is_fold(&self) -> bool {
-        self.replaces == Replaces::Context && self.policy == Policy::Merge && self.value.is_some()
+        self.policy == Policy::Merge
+            && self.value.is_some()
+            && (self.replaces == Replaces::Context || self.context.ends_with(&FOLD_END))
     }
 
     /// The dots in the causal context. A fold has none, because the field holds its receipts.

@@ -1,6 +1,8 @@
 //! Clock skew detection: compares the local wall clock with those of peers (rules C2 to C5).
 
 mod samples;
+#[cfg(feature = "map")]
+mod steady_offset;
 mod voters;
 
 use alloc::vec::Vec;
@@ -14,6 +16,8 @@ use crate::base::time::UnixTime;
 use crate::context::{Effects, Env, Members};
 use crate::model::membership::MemberState;
 use samples::{OwnClock, PeerClocks};
+#[cfg(feature = "map")]
+use steady_offset::{Basis, SteadyOffset};
 use voters::Voters;
 
 /// The intervals for which a doubtful sample still counts against the local clock (rule C2b). While
@@ -24,6 +28,10 @@ const DOUBTFUL_SAMPLE_INTERVALS: u32 = 10;
 #[cfg(feature = "map")]
 const TOLERATED_LAG: Duration = Duration::from_millis(250);
 
+/// The samples that make a median, or all voters if there are fewer.
+#[cfg(feature = "map")]
+const MIN_STEADY_SAMPLES: usize = 5;
+
 /// The estimate of how the local wall clock relates to the cluster's.
 #[derive(Debug, Default)]
 pub(crate) struct ClockSkew {
@@ -33,6 +41,8 @@ pub(crate) struct ClockSkew {
     silent: Vec<NodeId>,
     /// The peer of the latest sample, if it has run for less time than this node.
     newcomer: Option<NodeId>,
+    #[cfg(feature = "map")]
+    steady: SteadyOffset,
 }
 
 impl ClockSkew {
@@ -75,6 +85,8 @@ impl ClockSkew {
             // The sample decides whether this peer is a voter.
             self.update_voters(env, members);
         }
+        #[cfg(feature = "map")]
+        self.update_steady_offset(env, members);
         self.review_own_clock(env, members, effects);
         if by > env.config.max_clock_skew
             && (is_clockless
@@ -167,7 +179,12 @@ impl ClockSkew {
     ) {
         let before = env.clock.wall(env.now);
         env.clock.set(env.now, wall);
-        self.samples.record_step(env.now, env.own_id, before, wall);
+        if self.samples.record_step(env.now, env.own_id, before, wall) {
+            #[cfg(feature = "map")]
+            {
+                self.steady = SteadyOffset::default();
+            }
+        }
         self.review_own_clock(env, members, effects);
     }
 
@@ -192,23 +209,61 @@ impl ClockSkew {
         )
     }
 
-    /// The time by which TTLs begin and end (rule M4): the median of the peers' clocks, unless that
-    /// is close to the local one. A later median counts only within the allowed skew, and only if
-    /// it outvotes the local clock.
+    #[cfg(feature = "map")]
+    fn update_steady_offset(&mut self, env: &Env, members: &Members) {
+        let voters = self.voters.count(env, members);
+        // A step may have been a sleep, after which old datagrams are still queued.
+        let samples = self.samples.since_step(env.config.interval);
+        if samples.len() < voters.clamp(1, MIN_STEADY_SAMPLES) {
+            return;
+        }
+        let ahead = samples.ahead(env.now, env.clock.wall(env.now), 0);
+        let basis = if voters > 1 {
+            Basis::Majority
+        } else {
+            Basis::LonePeer
+        };
+        self.steady.on_median(env, ahead.saturating_neg(), basis);
+    }
+
+    /// The time at which a TTL begins (rule M4): the local one, unless a majority outvotes it
+    /// within the allowed skew.
+    #[cfg(feature = "map")]
+    pub(crate) fn ttl_start(&self, env: &Env) -> UnixTime {
+        let own = env.clock.wall(env.now);
+        let Some((offset, Basis::Majority)) = self.steady.get() else {
+            return own;
+        };
+        // Samples are as old as their datagrams, so a correct clock seems to be ahead.
+        let tolerance = if offset < 0 {
+            samples::MAX_NETWORK_DELAY
+        } else {
+            TOLERATED_LAG
+        };
+        let distance = Duration::from_millis(offset.unsigned_abs());
+        if distance > tolerance && distance <= env.config.max_clock_skew {
+            UnixTime::from_millis(own.as_millis().saturating_add_signed(offset))
+        } else {
+            own
+        }
+    }
+
+    /// The time by which reads decide expiry (rule M4): the one at which a TTL begins, or that of the
+    /// peers if it is earlier.
     #[cfg(feature = "map")]
     pub(crate) fn expiry_time(&self, env: &Env, members: &Members) -> UnixTime {
         let own = env.clock.wall(env.now);
-        let median = self.cluster_time(env, members);
-        let distance = Duration::from_millis(own.as_millis().abs_diff(median.as_millis()));
-        let is_outvoted = if median < own {
-            // Samples are as old as their datagrams, so a correct clock seems to be ahead.
-            distance > samples::MAX_NETWORK_DELAY
-        } else {
-            distance > TOLERATED_LAG
-                && distance <= env.config.max_clock_skew
-                && self.voters.count(env, members) > 1
+        let peers = match self.steady.get() {
+            Some((offset, _)) => {
+                UnixTime::from_millis(own.as_millis().saturating_add_signed(offset))
+            }
+            None => self.cluster_time(env, members),
         };
-        if is_outvoted { median } else { own }
+        if peers.saturating_add(samples::MAX_NETWORK_DELAY) < own {
+            peers
+        } else {
+            self.ttl_start(env)
+        }
     }
 
     /// Whether this node has a recent reading of a peer's clock.

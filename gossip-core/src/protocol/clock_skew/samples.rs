@@ -91,20 +91,37 @@ impl PeerClocks {
     }
 
     /// Records that the local clock was set from `before` to `wall`. Ignores the tiny adjustments
-    /// that the I/O layer makes routinely.
+    /// that the I/O layer makes routinely, and returns whether it was none.
     pub(super) fn record_step(
         &mut self,
         now: Instant,
         own: NodeId,
         before: UnixTime,
         wall: UnixTime,
-    ) {
+    ) -> bool {
         let by = before.as_millis().abs_diff(wall.as_millis());
-        if Duration::from_millis(by) > MAX_NETWORK_DELAY {
+        let is_step = Duration::from_millis(by) > MAX_NETWORK_DELAY;
+        if is_step {
             self.before = Some(Offset::of(own, now, before));
             let step = millis(wall).saturating_sub(millis(before));
             self.stepped = self.stepped.saturating_add(step);
         }
+        is_step
+    }
+
+    /// A copy with the samples from at least `delay` after the local clock last jumped.
+    #[cfg(feature = "map")]
+    pub(super) fn since_step(&self, delay: Duration) -> Self {
+        let mut recent = self.clone();
+        if let Some(step) = self.before {
+            recent.offsets.retain(|it| it.at >= step.at + delay);
+        }
+        recent
+    }
+
+    #[cfg(feature = "map")]
+    pub(super) fn len(&self) -> usize {
+        self.offsets.len()
     }
 
     /// Records that a peer's clock agrees with the local one.

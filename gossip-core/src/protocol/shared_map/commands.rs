@@ -37,8 +37,10 @@ pub(super) enum Stamping {
     Hybrid,
     /// The hybrid clock, as long as the stamp precedes the end of this TTL, in milliseconds.
     Within(u64),
-    /// The expiry clock. The stamp must decide no conflict.
-    ByExpiry,
+    /// The time by which reads decide expiry, which precedes the end of any readable period.
+    Increment,
+    /// The time at which a TTL begins. The stamp must decide no conflict.
+    TtlStart,
 }
 
 impl Stamping {
@@ -48,7 +50,7 @@ impl Stamping {
             .iter()
             .any(|it| matches!(it.others, Siblings::Keep(_)))
         {
-            return Self::ByExpiry;
+            return Self::Increment;
         }
         let ttls = writes.iter().filter_map(|it| it.put.lifetime);
         ttls.min().map_or(Self::Hybrid, Self::Within)
@@ -377,13 +379,14 @@ impl SharedMap {
     /// The stamp that [`begin_write`](Self::begin_write) would return.
     pub(super) fn next_stamp(&self, env: &Env, effects: &Effects, stamping: Stamping) -> Stamp {
         let hybrid = effects.hlc.next(&env.clock, env.now);
-        let max_lead_ms = match stamping {
+        let lag = self.expiry_clock.lag_ms();
+        let leads = match stamping {
             Stamping::Hybrid => return hybrid,
-            Stamping::Within(ttl) => ttl.saturating_sub(1),
-            Stamping::ByExpiry => 0,
+            Stamping::Within(ttl) => (0, ttl.saturating_add(lag).saturating_sub(1)),
+            Stamping::Increment => (0, 0),
+            Stamping::TtlStart => (lag, lag),
         };
-        self.expiry_clock
-            .next_stamp(env, &self.map, hybrid, max_lead_ms)
+        self.expiry_clock.next_stamp(env, &self.map, hybrid, leads)
     }
 
     /// A put whose TTL begins now, for a write with this stamp.

@@ -27,7 +27,8 @@ impl SharedMap {
         key: &Key,
         (by, ttl): (i64, Option<Duration>),
     ) -> Result<Addition, CommandError> {
-        let lifetime = ttl.map(millis);
+        let lag = self.expiry_clock.lag_ms();
+        let lifetime = ttl.map(|ttl| millis(ttl).saturating_add(lag));
         let planned = self
             .map
             .plan_addition(stamp, key, Increment { by, lifetime });
@@ -48,7 +49,7 @@ impl SharedMap {
         if let Some(ttl) = ttl {
             clocks.check_ttl(env, members, effects, ttl)?;
         }
-        let next = self.next_stamp(env, effects, Stamping::ByExpiry);
+        let next = self.next_stamp(env, effects, Stamping::Increment);
         let addition = self.plan_addition(next, key, (by, ttl))?;
         let write = LocalWrite {
             key,

@@ -193,7 +193,13 @@ impl SharedMap {
         self.expiry_clock.on_clock_reading();
     }
 
-    /// The time by which TTLs begin and end at `now`.
+    /// The time at which a TTL would begin now.
+    pub(crate) fn ttl_start(&self, env: &Env) -> UnixTime {
+        let lag = Duration::from_millis(self.expiry_clock.lag_ms());
+        self.expiry_time(env, env.now).saturating_add(lag)
+    }
+
+    /// The time by which reads decide expiry at `now`.
     pub(crate) fn expiry_time(&self, env: &Env, now: Instant) -> UnixTime {
         self.expiry_clock.time(env, &self.map, now)
     }

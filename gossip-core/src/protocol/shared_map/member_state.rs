@@ -51,7 +51,7 @@ impl SharedMap {
             )
         };
         let stamping = if operations.iter().any(has_ttl) {
-            Stamping::ByExpiry
+            Stamping::TtlStart
         } else {
             Stamping::Hybrid
         };

@@ -7,18 +7,16 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 
 use super::marks::{Part, Progress};
-use super::writer::{FINGERPRINT_MASK, Fingerprint};
+use super::writer::{FINGERPRINT_MASK, Fingerprint, fingerprint};
 use crate::base::codec;
 use crate::base::key_value::{Policy, parse_count};
 use crate::base::origin::Origin;
-use crate::model::replica::write::{Replaces, Write};
+use crate::model::replica::write::{FOLD_END, Replaces, Write};
 
 /// The bytes of each dot that carry data.
 const DOT_DATA_BYTES: usize = 15;
 /// The rest of each dot: the top byte of its generation, and its version.
 const DOT_END: [u8; 2] = [0xff, 1];
-/// The end of a last dot that holds the base of the anchor. The bases of the receipts precede it.
-const BASES_END: [u8; 2] = [0xff, 2];
 const DOT_BYTES: usize = DOT_DATA_BYTES + DOT_END.len();
 
 /// The size of each number in the head, and of each receipt's label.
@@ -103,9 +101,8 @@ impl Head {
             context.extend_from_slice(&DOT_END);
         }
         let anchor_base = self.anchor_base.map_or(0, |it| it.saturating_add(1));
-        let [bytes @ .., _] = u128::from(anchor_base).to_le_bytes();
-        context.extend_from_slice(&bytes);
-        context.extend_from_slice(&BASES_END);
+        context.extend_from_slice(&anchor_base.to_le_bytes());
+        context.extend_from_slice(&FOLD_END);
         context
     }
 }
@@ -117,16 +114,30 @@ pub(super) struct Fold<'a> {
     pub(super) total: i64,
     /// When it expires, like all of its subtotals, in Unix milliseconds.
     pub(super) expiry: Option<u64>,
+    /// The log of the pass that has written it.
+    pub(super) writer: Fingerprint,
+    version: u64,
     context: &'a [u8],
 }
 
 impl<'a> Fold<'a> {
-    pub(super) fn of(write: &Write<'a>) -> Option<Self> {
+    pub(super) fn of(origin: Origin, write: &Write<'a>) -> Option<Self> {
         write.is_fold().then(|| Self {
             total: write.value.and_then(parse_count).unwrap_or(0),
             expiry: write.dies_at(),
+            writer: fingerprint(origin),
+            version: write.version,
             context: write.context,
         })
+    }
+
+    /// The whole fold as one part of its counter.
+    pub(super) const fn part(&self) -> Part {
+        Part {
+            version: self.version,
+            value: self.total,
+            base: None,
+        }
     }
 
     fn word(&self, index: usize) -> u64 {
@@ -141,8 +152,7 @@ impl<'a> Fold<'a> {
 
     /// The number in the last dot. `None` if the fold has no bases, as stored by release 0.12.0.
     fn bases_word(&self) -> Option<u64> {
-        let dot = self.context.last_chunk::<DOT_BYTES>()?;
-        let word = dot.strip_suffix(&BASES_END)?.first_chunk()?;
+        let word = self.context.strip_suffix(&FOLD_END)?.last_chunk()?;
         Some(u64::from_le_bytes(*word))
     }
 
@@ -253,7 +263,7 @@ mod tests {
                 .collect();
             let head = Head { family: 8, anchor: 16, anchor_base: Some(7), newest: 3, epoch: 4, epoch_began: 5, members: 6 };
             let context = head.encode(&receipts);
-            let fold = Fold { total: 0, expiry: None, context: &context };
+            let fold = Fold { total: 0, expiry: None, writer: 0, version: 1, context: &context };
             prop_assert_eq!((fold.head(), &fold.receipts()), (head, &receipts));
             prop_assert!(receipts.iter().all(|it| fold.lists(it.writer) && !fold.lists(it.writer | 8)));
             // A short context would be copied into the write that replaces the fold.
@@ -265,7 +275,7 @@ mod tests {
 
         #[test]
         fn a_malformed_fold_has_sorted_receipts_within_its_size(context: Vec<u8>) {
-            let receipts = Fold { total: 0, expiry: None, context: &context }.receipts();
+            let receipts = Fold { total: 0, expiry: None, writer: 0, version: 1, context: &context }.receipts();
             prop_assert!(receipts.is_sorted_by(|a, b| a.writer < b.writer));
             prop_assert!(receipts.len() * WORD_BYTES <= context.len());
         }

@@ -11,7 +11,7 @@ use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::{Policy, parse_count};
 use crate::base::origin::Origin;
 use crate::base::time::UnixTime;
-use crate::model::replica::write::{CausalContext, Replaces, Write};
+use crate::model::replica::write::{CausalContext, Write};
 
 /// The top byte of the generation of a mark.
 const MARK_BITS: u64 = 0xff << 56;
@@ -19,6 +19,7 @@ const MARK_BITS: u64 = 0xff << 56;
 const BASE_KIND: u64 = 0;
 const RECEIPT_KIND: u64 = 1;
 const ENDED_KIND: u64 = 2;
+// Kind 3 ends a fold.
 
 /// The bits of a receipt's version field that hold its hour.
 const HOUR_BITS: u32 = 16;
@@ -185,7 +186,7 @@ pub(in crate::model::replica) enum Remainder {
 
 impl Part {
     pub(super) fn of(writer: Origin, write: &Write<'_>) -> Option<Self> {
-        let is_part = write.policy == Policy::Merge && write.replaces == Replaces::Own;
+        let is_part = write.policy == Policy::Merge && !write.is_fold();
         Some(Self {
             version: write.version,
             value: parse_count(write.value.filter(|_| is_part)?)?,
@@ -223,6 +224,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::model::replica::write::Replaces;
 
     proptest! {
         #[test]

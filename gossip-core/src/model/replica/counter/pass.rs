@@ -357,7 +357,7 @@ impl Map {
             if write.dies_at() != expiry {
                 continue;
             }
-            if let Some(fold) = Fold::of(&write) {
+            if let Some(fold) = Fold::of(origin, &write) {
                 budget.spend(write_cost(held.bytes.len()).saturating_mul(LOOKUP_COST));
                 needs_repair = !replaced.is_empty() || !self.is_intact(first, &fold);
                 replaced.push(slot);
@@ -446,7 +446,8 @@ impl Map {
                 stamp,
                 version,
                 policy: Policy::Merge,
-                replaces: Replaces::Context,
+                // Release 0.12.0 then takes one that expires for a start value, and has a receipt for it.
+                replaces: plan.expiry.map_or(Replaces::Context, |_| Replaces::Own),
                 lifetime: plan
                     .expiry
                     .map(|at| at.saturating_sub(stamp.time().as_millis())),

@@ -74,7 +74,9 @@ impl Map {
         for fold in self.folds_of(first).filter(|it| !self.is_intact(first, it)) {
             // The next pass repairs it, and needs no receipts after that.
             let anchor = fold.head().anchor;
-            let is_concerned = |it: &DeleteReceipt| it.writer == anchor || fold.lists(it.writer);
+            let is_concerned = |it: &DeleteReceipt| {
+                [anchor, fold.writer].contains(&it.writer) || fold.lists(it.writer)
+            };
             receipts.extend(needed.iter().filter(is_concerned));
         }
         let receipts = Receipts::from_iter(receipts);

@@ -132,15 +132,15 @@ impl Map {
         self.resets_of(first).flat_map(|it| ended_in(it.context))
     }
 
-    /// The expiries that a delete at `now` ends, or inherits.
-    fn expiries_to_end(&self, first: WriteSlot, now: u64) -> BTreeSet<u64> {
+    /// The expiries that a delete ends, or inherits.
+    fn expiries_to_end(&self, first: WriteSlot) -> BTreeSet<u64> {
         let mut ended: BTreeSet<u64> = self.ended_expiries(first).collect();
         while ended.len() > MAX_INHERITED_EXPIRIES {
             ended.pop_first();
         }
         let values = self.writes_of(first).filter(|(_, it)| it.value.is_some());
         ended.extend(values.filter_map(|(_, it)| it.dies_at()));
-        ended.split_off(&now)
+        ended
     }
 
     /// The receipts of a delete that is made in this hour (rule M29a).
@@ -154,7 +154,11 @@ impl Map {
         for (origin, write) in self.writes_of(first) {
             if let Some(part) = Part::of(origin, &write) {
                 replaced.push(receipt(fingerprint(origin), part));
-            } else if let Some(fold) = Fold::of(&write) {
+            } else if let Some(fold) = Fold::of(origin, &write) {
+                if fold.expiry.is_some() {
+                    // Release 0.12.0 reads it as a start value.
+                    replaced.push(receipt(fold.writer, fold.part()));
+                }
                 let folded = fold.receipts().into_iter();
                 replaced.extend(folded.map(|it| receipt(it.writer, it.part)));
             }
@@ -180,7 +184,7 @@ impl Map {
         let receipts = self.observed(first, hour_of(stamp.time()), self.receipt_limits);
         let mut dots = self.context_of(first, Replaces::Own, |_, _| true);
         dots.extend(receipts.marks());
-        let ended = self.expiries_to_end(first, self.wall.as_millis());
+        let ended = self.expiries_to_end(first);
         dots.extend(ended.into_iter().map(ended_mark));
         let key = self.writes.get(first)?.key().to_vec();
         Some(self.append_merge_delete(stamp, &key, Replaces::Own, &dots))

@@ -65,6 +65,11 @@ fn is_delete_held(head: &Head, deletes: &Receipts) -> bool {
     receipt.is_some_and(|it| head.anchor_base.is_none_or(|base| it.seen.version > base))
 }
 
+/// Whether a delete or an export has seen this very fold (rule M26f).
+fn is_deleted(fold: &Fold<'_>, deletes: &Receipts) -> bool {
+    deletes.remainder_of(fold.writer, fold.part()) == Remainder::Nothing
+}
+
 /// What deletes leave of a receipt.
 fn reduced(receipt: Receipt, deletes: &Receipts) -> Option<Receipt> {
     let part = match deletes.remainder_of(receipt.writer, receipt.part) {
@@ -206,16 +211,18 @@ impl Map {
     /// The folds of the key whose writes start at `first` that have not expired.
     pub(super) fn folds_of(&self, first: WriteSlot) -> impl Iterator<Item = Fold<'_>> {
         let live = self.writes_of(first).filter(|(_, it)| !self.is_dead(it));
-        live.filter_map(|(_, write)| Fold::of(&write))
+        live.filter_map(|(origin, write)| Fold::of(origin, &write))
     }
 
     /// Combines the folds with this expiry of the key whose writes start at `first`. `None` if none
     /// counts.
     pub(super) fn tally(&self, first: WriteSlot, expiry: Option<u64>) -> Option<Tally> {
         let (mut folds, mut subtotals) = (Vec::new(), Vec::new());
+        let deletes = self.receipts_of(first);
         let rank = |(origin, fold): &(Origin, Fold<'_>)| (fold.head().epoch, *origin);
         for (origin, write) in self.writes_of(first) {
-            if let Some(fold) = Fold::of(&write).filter(|it| it.expiry == expiry) {
+            let counts = |it: &Fold<'_>| it.expiry == expiry && !is_deleted(it, &deletes);
+            if let Some(fold) = Fold::of(origin, &write).filter(counts) {
                 let at = folds.partition_point(|it| rank(it) > rank(&(origin, fold)));
                 folds.insert(at, (origin, fold));
                 folds.truncate(MAX_FOLDS);
@@ -224,7 +231,7 @@ impl Map {
             }
         }
         subtotals.sort_unstable_by_key(|(writer, _)| *writer);
-        Tally::of(&folds, &subtotals, &self.receipts_of(first))
+        Tally::of(&folds, &subtotals, &deletes)
     }
 
     /// Whether a fold, if it is the only one, counts with exactly its value: its anchor is whole, and
@@ -248,7 +255,9 @@ impl Map {
         }
         let may_be_reduced = deletes.iter().any(|it| fold.lists(it.writer));
         let is_kept = |it: Receipt| reduced(it, &deletes) == Some(it);
-        is_anchored && (!may_be_reduced || fold.receipts().into_iter().all(is_kept))
+        is_anchored
+            && !is_deleted(fold, &deletes)
+            && (!may_be_reduced || fold.receipts().into_iter().all(is_kept))
     }
 
     /// What `folds`, which are all those of a key with one expiry, add to its total, and the one that
@@ -258,7 +267,8 @@ impl Map {
         first: WriteSlot,
         folds: &[(Origin, Write<'a>)],
     ) -> Option<(i128, (Origin, Write<'a>))> {
-        let fold = Fold::of(&folds.first()?.1)?;
+        let (origin, write) = folds.first()?;
+        let fold = Fold::of(*origin, write)?;
         if let [only] = folds
             && self.is_intact(first, &fold)
         {

@@ -101,9 +101,13 @@ impl Map {
             let covers = |(by, cover): (Origin, Write<'_>)| {
                 is_covering(&cover) && cover.replaces(by, origin, write.version)
             };
+            let has_seen = |(by, later): (Origin, Write<'_>)| {
+                !is_covering(&later) && later.replaces(by, origin, write.version)
+            };
             let is_contender = !self.writes.is_hidden(slot)
                 || (self.has_lost(first, (write.stamp, origin))
-                    && self.writes_of(first).any(covers));
+                    && self.writes_of(first).any(covers)
+                    && !self.writes_of(first).any(has_seen));
             // A reset outlasts the writes that follow it, but does not conflict with them.
             (is_contender && !is_covering(&write) && !write.is_reset()).then_some((origin, write))
         })

@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use super::clock_quorum::ClockQuorum;
 use super::expiry_grace::ExpiryGrace;
-use super::overdue::Overdue;
+use super::overdue::{Overdue, UNCONFIRMED_WAIT};
 use super::upkeep::keep_own_log_open;
 use crate::base::rng;
 use crate::base::time::{Instant, UnixTime};
@@ -155,7 +155,7 @@ impl Reclaim {
         if self.rounds_until_count == 0 && map.expired_bytes() > 0 && has_checked_clock() {
             self.rounds_until_count = WRITER_COUNT_ROUNDS;
             let writers = MIN_LATER_WRITERS.saturating_add(cluster_size.saturating_mul(2));
-            let outlived = map.outlived_time(env.config.gc_grace, writers);
+            let outlived = map.outlived_time(env.config.gc_grace.min(UNCONFIRMED_WAIT), writers);
             self.outlived = self.outlived.or(outlived);
         }
         self.draw_superseding(env, members, effects, map);

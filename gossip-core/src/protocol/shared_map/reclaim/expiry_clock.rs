@@ -3,7 +3,7 @@
 //! # Invariants
 //!
 //! - A timer is set no later than the next expiry, so that a value is hidden at once.
-//! - A write expires one TTL after this clock's time, although its stamp has the lead of the fastest
+//! - A write expires one TTL after it was made, although its stamp has the lead of the fastest
 //!   peer. Its encoded TTL is shorter by that lead, or its stamp is earlier.
 //! - Consecutive local writes have different stamps, unless they are one atomic batch (rule M24a).
 
@@ -24,6 +24,8 @@ const MAX_STALL_MS: u64 = 2000;
 pub(crate) struct ExpiryClock {
     /// What this clock adds to the wall clock, in milliseconds.
     offset_ms: i64,
+    /// By how much a TTL begins later than this clock's time, while it is unknown which is right.
+    lag_ms: u64,
     /// Whether the wall clock or a peer's clock has been read since the last tick.
     is_stale: bool,
     /// The expiry for which the timer is set.
@@ -42,6 +44,11 @@ impl ExpiryClock {
         let last = map.time().as_millis();
         let is_stalled = now < last && last.saturating_sub(now) <= MAX_STALL_MS;
         UnixTime::from_millis(if is_stalled { last } else { now })
+    }
+
+    /// The milliseconds from this clock's time to the start of a TTL.
+    pub(crate) const fn lag_ms(&self) -> u64 {
+        self.lag_ms
     }
 
     pub(crate) const fn on_clock_reading(&mut self) {
@@ -68,6 +75,12 @@ impl ExpiryClock {
         let wall = env.clock.wall(env.now).as_millis();
         let time = clocks.expiry_time(env, members).as_millis();
         self.offset_ms = time.wrapping_sub(wall).cast_signed();
+        let lag_ms = clocks.ttl_start(env).as_millis().saturating_sub(time);
+        self.lag_ms = if is_within_skew(env, lag_ms) {
+            lag_ms
+        } else {
+            0
+        };
         self.is_stale = false;
         map.tick(self.time(env, map, env.now));
         self.awaited = map.next_expiry();
@@ -80,18 +93,19 @@ impl ExpiryClock {
         effects.timers.set(Timer::Expiry, due);
     }
 
-    /// The stamp of the next write with a TTL. That is the `hybrid` one, unless it is behind this
-    /// clock, or ahead of it by more than `max_lead_ms`.
+    /// The stamp of the next write with a TTL. That is the `hybrid` one, unless its lead over
+    /// this clock is outside these limits.
     pub(crate) fn next_stamp(
         &self,
         env: &Env,
         map: &Map,
         hybrid: Stamp,
-        max_lead_ms: u64,
+        (min_lead_ms, max_lead_ms): (u64, u64),
     ) -> Stamp {
         let now = self.time(env, map, env.now).as_millis();
         let hybrid_ms = hybrid.time().as_millis();
-        let time = hybrid_ms.clamp(now, now.saturating_add(max_lead_ms));
+        let time = hybrid_ms.min(now.saturating_add(max_lead_ms));
+        let time = time.max(now.saturating_add(min_lead_ms));
         if time == hybrid_ms || !is_within_skew(env, now.abs_diff(hybrid_ms)) {
             return hybrid;
         }
@@ -111,7 +125,7 @@ impl ExpiryClock {
         let lead_ms = stamp.time().as_millis().saturating_sub(now);
         // The longest TTL never ends.
         if ttl_ms < u64::MAX && is_within_skew(env, lead_ms) {
-            ttl_ms.saturating_sub(lead_ms)
+            ttl_ms.saturating_add(self.lag_ms).saturating_sub(lead_ms)
         } else {
             ttl_ms
         }
