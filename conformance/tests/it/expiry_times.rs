@@ -57,7 +57,6 @@ fn one_clock_within_the_skew_changes_no_ttl() {
             cluster.put(2, "unrelated", "x");
             cluster.put(1, "unrelated too", "x");
             cluster.pass(4 * SECOND);
-            // This is longer than any lead, and the next one shorter.
             put_for(&mut cluster, writer, "session", 30 * SECOND);
             put_for(&mut cluster, writer, "lease", 4 * SECOND);
             for number in cluster.numbers() {
@@ -95,8 +94,8 @@ fn assert_ttl_is_exact(cluster: &mut Cluster, after_writes: impl FnOnce(&mut Clu
 #[test]
 fn old_clock_samples_after_a_pause_or_a_sleep_change_no_ttl() {
     for stop in [Cluster::pause, Cluster::sleep] {
-        for delay in [1, 500, 1500, 4000] {
-            let mut cluster = Cluster::of(3).form();
+        for (nodes, delay) in [(3, 1), (3, 500), (3, 4000), (7, 500), (7, 1500)] {
+            let mut cluster = Cluster::of(nodes).form();
             put_for(&mut cluster, 0, "earlier", 11 * SECOND);
             cluster.pass(SECOND);
             stop(&mut cluster, 1);
@@ -125,6 +124,47 @@ fn a_slow_peer_shortens_no_ttl_while_the_other_one_restarts() {
         cluster.pass(40 * SECOND);
         assert_ttl_is_exact(&mut cluster, |it| it.restart(0));
     }
+}
+
+#[test]
+fn nodes_with_different_clocks_agree_on_a_ttl() {
+    let offsets: [&[i64]; 5] = [
+        &[10, 0, -12],
+        &[0, 10, -12],
+        &[0, -25, 0, -25],
+        &[-25, 0, 0, -25],
+        &[0, -25, 0, 0, 0, 0],
+    ];
+    for offsets in offsets {
+        let mut cluster = Cluster::of(offsets.len()).form();
+        for (number, seconds) in offsets.iter().enumerate() {
+            cluster.set_clock(number, seconds * 1000);
+        }
+        cluster.pass(90 * SECOND);
+        assert_ttl_is_exact(&mut cluster, |_| ());
+    }
+}
+
+#[test]
+fn no_ttl_follows_the_clocks_of_peers_that_are_gone_or_corrected() {
+    let mut cluster = Cluster::of(3).form();
+    cluster.set_clock(0, 25_000);
+    cluster.set_clock(2, 25_000);
+    cluster.pass(MINUTE);
+    cluster.leave(2);
+    cluster.pass(5 * SECOND);
+    cluster.set_clock(0, 0);
+    cluster.pass(2 * MINUTE);
+    assert_ttl_is_exact(&mut cluster, |_| ());
+
+    let mut cluster = Cluster::of(3).form();
+    (0..3).for_each(|number| cluster.set_clock(number, 20_000));
+    for number in [1, 0, 2] {
+        cluster.pass(10 * SECOND);
+        cluster.set_clock(number, 0);
+    }
+    cluster.pass(5 * SECOND);
+    assert_ttl_is_exact(&mut cluster, |_| ());
 }
 
 #[test]

@@ -32,6 +32,11 @@ impl Node {
             self.clocks
                 .on_round(&self.env, &self.members, &mut self.effects);
         }
+        // TTLs follow the peers' clocks from a smaller difference on, and need samples of a majority.
+        #[cfg(feature = "map")]
+        if self.clocks.has_differing_sample(&self.env) {
+            self.anti_entropy.on_skew();
+        }
         self.start_exchanges();
         let required_pings = self.failure.loss_now(&self.env).pings();
         self.path_mtu

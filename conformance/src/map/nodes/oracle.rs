@@ -50,6 +50,8 @@ pub(super) struct View<'a> {
     pub(super) removed: Set,
     /// The shares that no delete has removed whole, including expired ones.
     shares: Vec<Share>,
+    /// The time, by the clock of [`Operation::clock`].
+    now: u64,
 }
 
 pub(super) fn is_ahead(expiry: Expiry, clock: u64) -> bool {
@@ -62,7 +64,7 @@ pub(super) fn later(one: Expiry, other: Expiry) -> Expiry {
 }
 
 impl<'a> View<'a> {
-    pub(super) fn new(history: &'a History, known: Set) -> Self {
+    pub(super) fn new(history: &'a History, known: Set, now: u64) -> Self {
         let removed = history.removed_by(known);
         let replaced = history.removed_by(known & !history.imports);
         let mut shares: Vec<Share> = Vec::new();
@@ -90,6 +92,7 @@ impl<'a> View<'a> {
             known,
             removed,
             shares,
+            now,
         }
     }
 
@@ -127,10 +130,22 @@ impl<'a> View<'a> {
         let total = self.history.amounts(self.readable_increments(clock)).sum();
         let expiries = self.readable_shares(clock).map(|it| it.expiry);
         let winner = self.winner(map, clock);
+        let winner = winner.filter(|it| !self.is_erased(map, it));
         Content {
             count: expiries.reduce(later).map(|expiry| (total, expiry)),
             text: winner.and_then(|it| Some((readable_text(it, clock)?.to_owned(), it.expiry))),
         }
+    }
+
+    /// Whether a text is gone after its whole TTL has passed, although a clock is behind its writer's.
+    fn is_erased(&self, map: &Map, text: &Operation) -> bool {
+        let Some(expiry) = text.expiry else {
+            return false;
+        };
+        let ttl = expiry.saturating_sub(text.written.stamp.time().as_millis());
+        let dot = (text.written.process, text.written.version);
+        let mut values = map.held().filter(|(_, it)| it.value.is_some());
+        text.clock + ttl <= self.now && values.all(|(origin, it)| (origin, it.version) != dot)
     }
 
     fn latest(&self, among: Set) -> Option<(Set, &Operation)> {

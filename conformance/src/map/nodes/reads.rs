@@ -38,7 +38,8 @@ pub(super) fn content_of(node: &Node, name: &str) -> Content {
 impl Run<'_> {
     pub(super) fn view(&self, at: usize, name: &str) -> View<'_> {
         let history = &self.keys[name];
-        View::new(history, history.known_to(self.cluster.node(at).map()))
+        let known = history.known_to(self.cluster.node(at).map());
+        View::new(history, known, self.earliest_clock())
     }
 
     /// Checks the keys whose content does not depend on the exact read clock. It submits no

@@ -51,7 +51,7 @@ pub struct Write<'a> {
     #[serde(serialize_with = "codec::bytes")]
     pub key: &'a [u8],
     /// The writer's hybrid logical clock timestamp: later than every one that it had seen, except
-    /// future ones. That of an increment, or of a write with a short TTL, can be earlier (rule M4).
+    /// future ones. That of an increment, or of a write with a TTL, can be earlier (rule M4).
     #[serde(with = "fixed")]
     pub stamp: Stamp,
     /// The sequence number in the writer's log, starting at 1.

@@ -28,10 +28,6 @@ const DOUBTFUL_SAMPLE_INTERVALS: u32 = 10;
 #[cfg(feature = "map")]
 const TOLERATED_LAG: Duration = Duration::from_millis(250);
 
-/// The samples that make a median, or all voters if there are fewer.
-#[cfg(feature = "map")]
-const MIN_STEADY_SAMPLES: usize = 5;
-
 /// The estimate of how the local wall clock relates to the cluster's.
 #[derive(Debug, Default)]
 pub(crate) struct ClockSkew {
@@ -214,16 +210,20 @@ impl ClockSkew {
         let voters = self.voters.count(env, members);
         // A step may have been a sleep, after which old datagrams are still queued.
         let samples = self.samples.since_step(env.config.interval);
-        if samples.len() < voters.clamp(1, MIN_STEADY_SAMPLES) {
+        let offsets = samples.offsets_with_own(env.now, env.clock.wall(env.now));
+        if offsets.len().saturating_mul(2) <= voters.saturating_add(1) {
             return;
         }
-        let ahead = samples.ahead(env.now, env.clock.wall(env.now), 0);
-        let basis = if voters > 1 {
-            Basis::Majority
-        } else {
-            Basis::LonePeer
-        };
-        self.steady.on_median(env, ahead.saturating_neg(), basis);
+        match *offsets.as_slice() {
+            [earlier, _] => self.steady.on_median(env, earlier, Basis::LonePeer),
+            [_, _, _, ..] => {
+                // Both halves of a tie must choose alike. The later clock shortens no TTL.
+                let median = offsets.get(offsets.len().div_euclid(2)).copied();
+                let median = median.unwrap_or_default();
+                self.steady.on_median(env, median, Basis::Majority);
+            }
+            [] | [_] => {}
+        }
     }
 
     /// The time at which a TTL begins (rule M4): the local one, unless a majority outvotes it
@@ -231,9 +231,11 @@ impl ClockSkew {
     #[cfg(feature = "map")]
     pub(crate) fn ttl_start(&self, env: &Env) -> UnixTime {
         let own = env.clock.wall(env.now);
-        let Some((offset, Basis::Majority)) = self.steady.get() else {
+        let estimate = self.steady.get(env);
+        let Some(estimate) = estimate.filter(|it| it.basis == Basis::Majority) else {
             return own;
         };
+        let offset = estimate.offset_ms;
         // Samples are as old as their datagrams, so a correct clock seems to be ahead.
         let tolerance = if offset < 0 {
             samples::MAX_NETWORK_DELAY
@@ -253,10 +255,8 @@ impl ClockSkew {
     #[cfg(feature = "map")]
     pub(crate) fn expiry_time(&self, env: &Env, members: &Members) -> UnixTime {
         let own = env.clock.wall(env.now);
-        let peers = match self.steady.get() {
-            Some((offset, _)) => {
-                UnixTime::from_millis(own.as_millis().saturating_add_signed(offset))
-            }
+        let peers = match self.steady.get(env).map(|it| it.offset_ms) {
+            Some(offset) => UnixTime::from_millis(own.as_millis().saturating_add_signed(offset)),
             None => self.cluster_time(env, members),
         };
         if peers.saturating_add(samples::MAX_NETWORK_DELAY) < own {
@@ -275,6 +275,13 @@ impl ClockSkew {
     pub(crate) fn has_skewed_sample(&self, env: &Env) -> bool {
         let wall = env.clock.wall(env.now);
         (self.samples).is_any_skewed(env.now, wall, env.config.max_clock_skew)
+    }
+
+    /// Whether the local clock differs from that of any sampled peer by more than a network delay.
+    #[cfg(feature = "map")]
+    pub(crate) fn has_differing_sample(&self, env: &Env) -> bool {
+        let wall = env.clock.wall(env.now);
+        self.samples.is_any_skewed(env.now, wall, Duration::ZERO)
     }
 
     /// The earliest and latest current time among the local clock and the known clocks of peers.

@@ -119,9 +119,17 @@ impl PeerClocks {
         recent
     }
 
+    /// How far each known clock is after `wall`, in ascending milliseconds. The local one has 0.
     #[cfg(feature = "map")]
-    pub(super) fn len(&self) -> usize {
-        self.offsets.len()
+    pub(super) fn offsets_with_own(
+        &self,
+        now: Instant,
+        wall: UnixTime,
+    ) -> heapless::Vec<i64, { MAX_CLOCK_SAMPLES + 1 }> {
+        let peers = each_ahead(&self.offsets, now, wall).map(i64::saturating_neg);
+        let mut offsets: heapless::Vec<_, _> = peers.chain([0]).collect();
+        compact::sort(&mut offsets);
+        offsets
     }
 
     /// Records that a peer's clock agrees with the local one.

@@ -35,26 +35,10 @@ pub(super) enum Siblings<'a> {
 #[derive(Clone, Copy)]
 pub(super) enum Stamping {
     Hybrid,
-    /// The hybrid clock, as long as the stamp precedes the end of this TTL, in milliseconds.
-    Within(u64),
     /// The time by which reads decide expiry, which precedes the end of any readable period.
     Increment,
-    /// The time at which a TTL begins. The stamp must decide no conflict.
+    /// The time at which a TTL begins.
     TtlStart,
-}
-
-impl Stamping {
-    fn of(writes: &[LocalWrite<'_>]) -> Self {
-        // Even an increment without a TTL may join a counter that expires.
-        if writes
-            .iter()
-            .any(|it| matches!(it.others, Siblings::Keep(_)))
-        {
-            return Self::Increment;
-        }
-        let ttls = writes.iter().filter_map(|it| it.put.lifetime);
-        ttls.min().map_or(Self::Hybrid, Self::Within)
-    }
 }
 
 /// The value of a [`Command::Put`](crate::Command::Put), and how it is stored.
@@ -174,10 +158,7 @@ impl SharedMap {
             return Ok(());
         }
         let stamp = self.admit(env, members, clocks, effects, &writes)?;
-        let writes: Vec<_> = writes
-            .iter()
-            .map(|write| (write.key, self.timed(env, stamp, write.put)))
-            .collect();
+        let writes: Vec<_> = writes.iter().map(|write| (write.key, write.put)).collect();
         self.map.put_all(stamp, &writes);
         self.on_written(env, effects);
         Ok(())
@@ -351,10 +332,16 @@ impl SharedMap {
         if let Some(ahead) = clocks.next_stamp_excess(env, members, effects) {
             return Err(CommandError::ClockAhead { ahead });
         }
-        let stamping = Stamping::of(writes);
-        if let Stamping::Within(ttl) = stamping {
+        let is_increment = |it: &LocalWrite<'_>| matches!(it.others, Siblings::Keep(_));
+        // Even an increment without a TTL may join a counter that expires.
+        let stamping = if writes.iter().any(is_increment) {
+            Stamping::Increment
+        } else if let Some(ttl) = writes.iter().filter_map(|it| it.put.lifetime).min() {
             clocks.check_ttl(env, members, effects, Duration::from_millis(ttl))?;
-        }
+            Stamping::TtlStart
+        } else {
+            Stamping::Hybrid
+        };
         let next = self.next_stamp(env, effects, stamping);
         let mut max_bytes = 0_usize;
         for &write in writes {
@@ -379,21 +366,13 @@ impl SharedMap {
     /// The stamp that [`begin_write`](Self::begin_write) would return.
     pub(super) fn next_stamp(&self, env: &Env, effects: &Effects, stamping: Stamping) -> Stamp {
         let hybrid = effects.hlc.next(&env.clock, env.now);
-        let lag = self.expiry_clock.lag_ms();
-        let leads = match stamping {
+        let lead_ms = match stamping {
             Stamping::Hybrid => return hybrid,
-            Stamping::Within(ttl) => (0, ttl.saturating_add(lag).saturating_sub(1)),
-            Stamping::Increment => (0, 0),
-            Stamping::TtlStart => (lag, lag),
+            Stamping::Increment => 0,
+            Stamping::TtlStart => self.expiry_clock.lag_ms(),
         };
-        self.expiry_clock.next_stamp(env, &self.map, hybrid, leads)
-    }
-
-    /// A put whose TTL begins now, for a write with this stamp.
-    fn timed<'a>(&self, env: &Env, stamp: Stamp, put: Put<'a>) -> Put<'a> {
-        let ttl = put.lifetime;
-        let lifetime = ttl.map(|ttl| self.expiry_clock.encoded_ttl(env, &self.map, stamp, ttl));
-        Put { lifetime, ..put }
+        self.expiry_clock
+            .next_stamp(env, &self.map, hybrid, lead_ms)
     }
 
     /// Prepares the own log for a write, and returns its stamp.
@@ -424,8 +403,7 @@ impl SharedMap {
         write: LocalWrite<'_>,
     ) -> Result<(), CommandError> {
         let stamp = self.admit(env, members, clocks, effects, &[write])?;
-        let put = self.timed(env, stamp, write.put);
-        self.map.put(stamp, write.key, put);
+        self.map.put(stamp, write.key, write.put);
         self.on_written(env, effects);
         Ok(())
     }

@@ -32,7 +32,7 @@ impl Map {
         self.expiries.expired_bytes()
     }
 
-    /// Keeps the values that expire after the `earliest` known clock, unless that clock or their
+    /// Keeps the counters that expire after the `earliest` known clock, unless that clock or their
     /// expiry is beyond the allowed skew.
     pub(crate) fn set_earliest_clock(&mut self, earliest: UnixTime, max_skew: Duration) {
         let (now, max_skew) = (self.wall.as_millis(), millis(max_skew));

@@ -4,6 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use core::ops::Range;
 use core::time::Duration;
 
+use crate::base::key_value::Policy;
 use crate::base::time::{UnixTime, millis};
 use crate::model::replica::storage::slab::{Slab, WriteSlot};
 
@@ -35,8 +36,8 @@ pub(crate) struct Expiries {
     pub(super) longest_ttl_ms: u64,
     /// The earliest expiry that lay ahead at the last tick, or has been inserted since.
     pub(super) next: Option<UnixTime>,
-    /// The expiries, in Unix milliseconds, that some allowed clock has yet to reach. Such a value is
-    /// not erased yet, even if it was held for its TTL.
+    /// The expiries, in Unix milliseconds, that some allowed clock has yet to reach. Such a part
+    /// of a counter is not erased yet, even if it was held for its TTL.
     pub(super) unsettled: Range<u64>,
 }
 
@@ -130,7 +131,7 @@ impl Expiries {
         let position = (write.dies_at().unwrap_or(u64::MAX), slot);
         let deadline = if deadline == UNSCHEDULED {
             deadline_of(uptime, write.lifetime.unwrap_or(u64::MAX))
-        } else if self.unsettled.contains(&position.0) {
+        } else if write.policy == Policy::Merge && self.unsettled.contains(&position.0) {
             // Other values of a counter may share this expiry, and must not outlive this one.
             deadline_of(uptime, position.0.saturating_sub(self.unsettled.start))
         } else {

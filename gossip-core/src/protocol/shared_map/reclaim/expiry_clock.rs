@@ -3,8 +3,8 @@
 //! # Invariants
 //!
 //! - A timer is set no later than the next expiry, so that a value is hidden at once.
-//! - A write expires one TTL after it was made, although its stamp has the lead of the fastest
-//!   peer. Its encoded TTL is shorter by that lead, or its stamp is earlier.
+//! - A write with a TTL is stamped with the time at which that begins. The hybrid clock would add the
+//!   lead of the fastest peer.
 //! - Consecutive local writes have different stamps, unless they are one atomic batch (rule M24a).
 
 use core::time::Duration;
@@ -93,20 +93,13 @@ impl ExpiryClock {
         effects.timers.set(Timer::Expiry, due);
     }
 
-    /// The stamp of the next write with a TTL. That is the `hybrid` one, unless its lead over
-    /// this clock is outside these limits.
-    pub(crate) fn next_stamp(
-        &self,
-        env: &Env,
-        map: &Map,
-        hybrid: Stamp,
-        (min_lead_ms, max_lead_ms): (u64, u64),
-    ) -> Stamp {
+    /// The stamp of the next write, `lead_ms` after this clock's time. That is the `hybrid` one if it
+    /// has this time.
+    pub(crate) fn next_stamp(&self, env: &Env, map: &Map, hybrid: Stamp, lead_ms: u64) -> Stamp {
         let now = self.time(env, map, env.now).as_millis();
+        let time = now.saturating_add(lead_ms);
         let hybrid_ms = hybrid.time().as_millis();
-        let time = hybrid_ms.min(now.saturating_add(max_lead_ms));
-        let time = time.max(now.saturating_add(min_lead_ms));
-        if time == hybrid_ms || !is_within_skew(env, now.abs_diff(hybrid_ms)) {
+        if time == hybrid_ms || !is_within_skew(env, time.abs_diff(hybrid_ms)) {
             return hybrid;
         }
         let mut stamp = Stamp::at(UnixTime::from_millis(time));
@@ -117,18 +110,6 @@ impl ExpiryClock {
             stamp = stamp.next();
         }
         stamp
-    }
-
-    /// The TTL to encode in a write with this stamp, so that it expires after `ttl_ms`.
-    pub(crate) fn encoded_ttl(&self, env: &Env, map: &Map, stamp: Stamp, ttl_ms: u64) -> u64 {
-        let now = self.time(env, map, env.now).as_millis();
-        let lead_ms = stamp.time().as_millis().saturating_sub(now);
-        // The longest TTL never ends.
-        if ttl_ms < u64::MAX && is_within_skew(env, lead_ms) {
-            ttl_ms.saturating_add(self.lag_ms).saturating_sub(lead_ms)
-        } else {
-            ttl_ms
-        }
     }
 
     /// Records the stamp of a local write.
