@@ -724,7 +724,7 @@ fn a_clockless_device_that_boots_before_its_only_seed_learns_the_time() {
 /// its last reading, it takes an earlier generation (rule C4), which violates no invariant.
 #[test]
 fn a_node_recovers_if_its_clock_is_corrected_during_a_pause() {
-    // About one seed in three handles the datagrams first.
+    // Only some seeds handle a sample first.
     let has_reset = (0..60).any(|seed| {
         let mut cluster = Cluster::of(3).seed(seed).start();
         cluster.world.set_scrutiny(Scrutiny::Views);
@@ -734,7 +734,8 @@ fn a_node_recovers_if_its_clock_is_corrected_during_a_pause() {
         cluster.set_clock(0, -HOUR);
         cluster.pause(0);
         (1..3).for_each(|it| cluster.set_clock(it, -HOUR));
-        cluster.pass(2 * SECOND);
+        // After a longer pause, the node ignores the queued samples (rule C2).
+        cluster.pass(SECOND);
         (0..3).for_each(|it| cluster.set_clock(it, 0));
         cluster.resume(0);
         let has_reset = cluster.has_emitted(0, |it| matches!(it, Event::MemberRemoved { .. }));

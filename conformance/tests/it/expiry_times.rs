@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use conformance::sim::Durability;
-use conformance::sim::network::Delay;
+use conformance::sim::network::{Delay, Effect, Scope};
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, key, value};
 use gossip_core::{Command, Event, Policy};
 
@@ -231,4 +231,56 @@ fn values_are_erased_within_an_hour_although_no_process_outlives_their_ttl() {
             assert!(held.all(|(_, write)| write.value.is_none()), "{nodes}");
         }
     }
+}
+
+#[test]
+fn a_node_that_meets_no_peer_does_not_erase_by_a_doubtful_clock() {
+    const DAY_MS: i64 = 24 * 3_600_000;
+    // Its clock jumps while it runs, or it restarts with that clock and its seed does not answer.
+    for has_seed in [false, true] {
+        let options = Cluster::of(1).spare(1).disks(Durability::Synced);
+        let mut cluster = options.seeds([usize::from(has_seed)]).start();
+        cluster.pass(10 * SECOND);
+        put_for(&mut cluster, 0, "session", 120 * MINUTE);
+        cluster.pass(5 * SECOND);
+        cluster.set_clock(0, DAY_MS);
+        if has_seed {
+            cluster.restart(0);
+        }
+        cluster.pass(60 * MINUTE);
+        cluster.set_clock(0, 0);
+        cluster.pass(5 * SECOND);
+        assert!(cluster.node(0).get(&key("session")).is_some(), "{has_seed}");
+    }
+}
+
+#[test]
+fn a_slow_clock_stays_corrected_through_a_pause_or_a_partition() {
+    for is_paused in [true, false] {
+        let mut cluster = Cluster::of(3).form();
+        cluster.set_clock(1, -25_000);
+        cluster.pass(MINUTE);
+        if is_paused {
+            cluster.pause(1);
+            cluster.pass(20 * SECOND);
+            cluster.resume(1);
+            cluster.pass(10 * MILLI);
+        } else {
+            cluster.isolate([1]);
+            cluster.pass(75 * SECOND);
+        }
+        assert_ttl_is_exact(&mut cluster, Cluster::heal);
+    }
+}
+
+#[test]
+fn a_link_that_is_slow_for_a_while_shortens_no_ttl() {
+    let mut cluster = Cluster::of(3).form();
+    cluster.pass(MINUTE);
+    cluster.disturb(
+        Scope::Everywhere,
+        Effect::Delay(Delay::constant(2500 * MILLI)),
+    );
+    cluster.pass(20 * SECOND);
+    assert_ttl_is_exact(&mut cluster, Cluster::heal);
 }

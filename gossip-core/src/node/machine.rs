@@ -574,6 +574,7 @@ impl Node {
             self.failure.on_pause(env, members, effects, gap);
             self.local.on_pause(env, members, effects, gap);
             self.anti_entropy.backlog.on_pause(env);
+            self.clocks.on_pause(env);
             #[cfg(feature = "coordinates")]
             if let Some(coordinates) = &mut self.coordinates {
                 coordinates.on_pause();

@@ -12,7 +12,7 @@ use core::time::Duration;
 use crate::api::command::CommandError;
 use crate::api::event::{ClockDeviation, Event};
 use crate::base::identity::{Generation, NodeId};
-use crate::base::time::UnixTime;
+use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members};
 use crate::model::membership::MemberState;
 use samples::{OwnClock, PeerClocks};
@@ -37,6 +37,8 @@ pub(crate) struct ClockSkew {
     silent: Vec<NodeId>,
     /// The peer of the latest sample, if it has run for less time than this node.
     newcomer: Option<NodeId>,
+    /// Until then, datagrams may have waited through a pause of this process.
+    queued_until: Instant,
     #[cfg(feature = "map")]
     steady: SteadyOffset,
 }
@@ -52,6 +54,9 @@ impl ClockSkew {
         (peer, generation): (NodeId, Generation),
         wall: UnixTime,
     ) {
+        if env.now < self.queued_until {
+            return;
+        }
         // A member that is not live cannot replace a skewed sample, so drop it.
         let state = |id| members.table.state(id);
         let is_gone = |id| state(id).is_some_and(|state| state != MemberState::Live);
@@ -95,6 +100,11 @@ impl ClockSkew {
             };
             effects.emit_skew(env, members, peer, None, by);
         }
+    }
+
+    /// Ignores the samples of the next interval, which would show the pause as skew.
+    pub(crate) fn on_pause(&mut self, env: &Env) {
+        self.queued_until = env.in_intervals(1);
     }
 
     /// Applies changes of the membership, and the age of samples, while clocks disagree.
@@ -264,6 +274,12 @@ impl ClockSkew {
         } else {
             self.ttl_start(env)
         }
+    }
+
+    /// How far the local clock has jumped forward since a peer last agreed with it.
+    #[cfg(feature = "map")]
+    pub(crate) fn unconfirmed_advance_ms(&self) -> u64 {
+        u64::try_from(self.samples.stepped).unwrap_or(0)
     }
 
     /// Whether this node has a recent reading of a peer's clock.

@@ -55,7 +55,7 @@ pub(super) struct PeerClocks {
     /// The local wall clock as it ran before it last jumped.
     before: Option<Offset>,
     /// The sum of the local clock's steps since a peer last agreed with it, in milliseconds.
-    stepped: i64,
+    pub(super) stepped: i64,
     /// Whether a peer has ever agreed with the local clock.
     was_confirmed: bool,
     /// The peer of the latest sample, if its clock has not stepped since it last agreed.

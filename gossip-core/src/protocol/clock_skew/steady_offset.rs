@@ -10,7 +10,7 @@ use crate::context::Env;
 /// How long all medians must be lower before the estimate falls below the local clock.
 const FALL_INTERVALS: u32 = 30;
 
-/// How long an estimate lasts unless it is renewed. That spans the restart of a peer.
+/// How long an estimate outlasts the peers that it stands for. That spans a restart.
 const MAX_AGE_INTERVALS: u32 = 60;
 
 /// Whose clocks an estimate stands for.
@@ -31,6 +31,12 @@ pub(super) struct Estimate {
     renewed: Instant,
 }
 
+impl Estimate {
+    fn is_recent(&self, env: &Env) -> bool {
+        env.now - self.renewed <= env.intervals(MAX_AGE_INTERVALS)
+    }
+}
+
 /// The estimate since the local clock was last set.
 #[derive(Debug, Default)]
 pub(super) struct SteadyOffset {
@@ -40,19 +46,19 @@ pub(super) struct SteadyOffset {
 }
 
 impl SteadyOffset {
-    /// `None` unless enough peers have been sampled recently.
+    /// `None` until enough peers have been sampled, and once the only peer is gone. The offset from
+    /// a majority still holds for a node that is cut off.
     pub(super) fn get(&self, env: &Env) -> Option<Estimate> {
-        let is_recent = |it: &Estimate| env.now - it.renewed <= env.intervals(MAX_AGE_INTERVALS);
-        self.estimate.filter(is_recent)
+        self.estimate
+            .filter(|it| it.basis == Basis::Majority || it.is_recent(env))
     }
 
     pub(super) fn on_median(&mut self, env: &Env, median: i64, basis: Basis) {
         // One peer must not move the clock while the others restart.
-        let is_majority = |it: Estimate| it.basis == Basis::Majority;
-        if basis == Basis::LonePeer && self.get(env).is_some_and(is_majority) {
+        let is_majority = |it: Estimate| it.basis == Basis::Majority && it.is_recent(env);
+        if basis == Basis::LonePeer && self.estimate.is_some_and(is_majority) {
             return;
         }
-        // An estimate that has lapsed during a pause still shows that the queued samples are old.
         let floor = self.estimate.map_or(median, |it| it.offset_ms.min(0));
         let (since, highest) = self.lower.take().unwrap_or((env.now, median));
         let highest = highest.max(median);

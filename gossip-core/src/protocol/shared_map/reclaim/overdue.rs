@@ -32,7 +32,8 @@ impl Overdue {
         clocks: &ClockSkew,
         voters: usize,
     ) -> Option<UnixTime> {
-        let wait = if voters <= 1 {
+        // A node whose seeds have not answered has peers, although it knows none.
+        let wait = if voters <= 1 && members.is_learned {
             UNCONFIRMED_WAIT
         } else if clocks.knows_peer_clock(env) && is_in_majority(members, voters) {
             env.intervals(CONFIRMED_INTERVALS).min(UNCONFIRMED_WAIT)
@@ -41,6 +42,8 @@ impl Overdue {
             return None;
         };
         let [earliest, _] = clocks.range(env);
+        let unchecked_ms = clocks.unconfirmed_advance_ms();
+        let earliest = UnixTime::from_millis(earliest.as_millis().saturating_sub(unchecked_ms));
         let (time, since) = self.candidate.unwrap_or((earliest, env.now));
         let time = time.min(earliest);
         if env.now - since < wait {
