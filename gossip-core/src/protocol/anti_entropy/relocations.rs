@@ -104,7 +104,9 @@ impl Relocations {
         let Some(known) = self.0.iter_mut().find(|known| known.id == sender.id) else {
             return;
         };
-        if members.known(sender.id).0 == sender.generation {
+        // The messages of a member that has moved must not keep its entry, or the list stays full.
+        let has_moved = members.table.get(sender.id).and_then(Record::address) == Some(known.to);
+        if !has_moved && members.known(sender.id).0 == sender.generation {
             known.state = RelocationState::Stays;
             known.until = env.in_intervals(RELOCATION_RESULT_INTERVALS);
         }
@@ -147,4 +149,26 @@ fn moves_to(members: &Members, delta: &Delta<'_>) -> Option<SocketAddr> {
         .and_then(Record::address)?;
     let to = last_address(delta.entries).filter(is_reachable)?;
     (to != old_address).then_some(to)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::testing::{context, generation};
+
+    #[test]
+    fn messages_from_the_new_address_do_not_prolong_the_check_of_a_move() {
+        let mut context = context(|_| ());
+        let id = context.learn(2);
+        let (env, members) = (&context.env, &context.members);
+        let mut relocations = Relocations(Vec::from([Relocation {
+            id,
+            to: members.table.get(id).unwrap().address().unwrap(),
+            state: RelocationState::Moves,
+            until: env.now,
+        }]));
+        let generation = generation();
+        relocations.on_liveness(env, members, Origin { id, generation });
+        assert_eq!(relocations.0[0].until, env.now);
+    }
 }
