@@ -221,12 +221,7 @@ pub struct MemberName {
 }
 
 impl MemberName {
-    #[cfg(any(
-        test,
-        feature = "map",
-        feature = "messages",
-        feature = "broadcast-channel"
-    ))]
+    #[cfg(any(test, feature = "messages", feature = "broadcast-channel"))]
     pub(crate) fn new(name: &str) -> Self {
         let mut ends = (0..=MEMBER_NAME_BYTES).rev();
         let kept = ends.find_map(|end| name.get(..end)).unwrap_or_default();
