@@ -33,8 +33,9 @@ impl Node {
                 .on_round(&self.env, &self.members, &mut self.effects);
         }
         // TTLs follow the peers' clocks from a smaller difference on, and need samples of a majority.
+        // A busy node gets those from random peers, and its queues make right clocks seem to differ.
         #[cfg(feature = "map")]
-        if self.clocks.has_differing_sample(&self.env) {
+        if self.clocks.has_differing_sample(&self.env) && self.fanout() == 0 {
             self.anti_entropy.on_skew();
         }
         self.start_exchanges();
