@@ -202,7 +202,13 @@ fn check_export(archive: &Path, export: &str) {
     let expiring = entry(&c, "ttl/long");
     assert_eq!(expiring["value"], "40");
     assert_eq!(expiring["counter"], true);
-    assert_eq!(expiring["expires_ms"], manifest["long_expires_ms"]);
+    // An import writes the remaining TTL, so the expiry moves by the time that the write waits.
+    let imported = expiring["expires_ms"].as_u64().unwrap();
+    let exported = manifest["long_expires_ms"].as_u64().unwrap();
+    assert!(
+        (exported..=exported + 1000).contains(&imported),
+        "{imported}"
+    );
 
     let args = [&admit[..], &["--seed", &c.address]].concat();
     let agents = [start(&program, dir, "b", &args), c];
