@@ -40,6 +40,13 @@ impl Run<'_> {
         self.walls().max().unwrap_or(0)
     }
 
+    /// A time that most clocks have reached.
+    pub(super) fn median_clock(&self) -> u64 {
+        let mut walls: Vec<u64> = self.walls().collect();
+        walls.sort_unstable();
+        walls[(walls.len() - 1) / 2]
+    }
+
     /// Whether a key can read differently by the clocks of different hosts.
     pub(super) fn needs_read_clock(&self, view: &View<'_>) -> bool {
         let range = self.earliest_clock()..=self.latest_clock();

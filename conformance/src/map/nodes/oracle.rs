@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 
-use gossip_core::replica::{Map, Origin};
+use gossip_core::replica::{Map, Origin, Write};
 
 use super::history::{Effect, Expiry, History, Operation, Set};
 
@@ -96,6 +96,22 @@ impl<'a> View<'a> {
         }
     }
 
+    /// A share that was erased after it had expired by most clocks stays gone, also if the node
+    /// later reads by a slow one (rule M4a).
+    pub(super) fn drop_erased_shares(&mut self, map: &Map, median_clock: u64) {
+        for share in &mut self.shares {
+            let is_erased = |(origin, write): (Origin, Write<'_>)| {
+                let expiry = write
+                    .lifetime
+                    .map(|ttl| write.stamp.time().as_millis().saturating_add(ttl));
+                origin == share.process && write.value.is_none() && expiry == share.expiry
+            };
+            if !is_ahead(share.expiry, median_clock) && map.held().any(is_erased) {
+                share.increments = 0;
+            }
+        }
+    }
+
     pub(super) fn readable_shares(&self, clock: u64) -> impl Iterator<Item = &Share> + Clone {
         (self.shares.iter()).filter(move |it| it.increments != 0 && is_ahead(it.expiry, clock))
     }
@@ -157,7 +173,8 @@ impl<'a> View<'a> {
         let all = (self.history).select(self.known, |it| it.written.is_last_write_wins);
         let (one, latest) = self.latest(all)?;
         let has_late_loser = contenders & !one & self.history.late != 0;
-        let may_be_collected = has_late_loser && readable_text(latest, clock).is_none();
+        let is_dead = readable_text(latest, clock).is_none() || self.is_erased(map, latest);
+        let may_be_collected = has_late_loser && is_dead;
         if contenders & one != 0 && !may_be_collected {
             return Some(latest);
         }

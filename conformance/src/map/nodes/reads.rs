@@ -39,7 +39,9 @@ impl Run<'_> {
     pub(super) fn view(&self, at: usize, name: &str) -> View<'_> {
         let history = &self.keys[name];
         let known = history.known_to(self.cluster.node(at).map());
-        View::new(history, known, self.earliest_clock())
+        let mut view = View::new(history, known, self.earliest_clock());
+        view.drop_erased_shares(self.cluster.node(at).map(), self.median_clock());
+        view
     }
 
     /// Checks the keys whose content does not depend on the exact read clock. It submits no

@@ -7,7 +7,7 @@ use super::change_queue::{Conflict, MapChange, ValueChange};
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy, Value};
 use crate::base::origin::{MAX_CONFLICT_VERSIONS, Origin, Version};
-use crate::model::replica::counter::marks::Remainder;
+use crate::model::replica::counter::marks::{Remainder, base_of};
 use crate::model::replica::map::Map;
 use crate::model::replica::storage::slab::WriteSlot;
 use crate::model::replica::write::{Replaces, Write};
@@ -133,9 +133,13 @@ impl Map {
     }
 
     /// Builds a key's conflict event from its newest winners and losers. `None` if the key's
-    /// writes are all by one writer, all tombstones, or all use `Policy::Merge`.
+    /// writes are all by one writer, all tombstones or subtotals, or all use `Policy::Merge`.
     fn conflict(&self, key: &Key, first: WriteSlot) -> Option<Conflict> {
         (self.contenders(first)).find(|(_, write)| write.policy != Policy::Merge)?;
+        // A delete takes nothing from increments. Their writer may also have seen it replaced by a
+        // subtotal that this replica lacks.
+        self.contenders(first)
+            .find(|(origin, write)| !self.is_dead(write) && base_of(*origin, write).is_none())?;
         let (one, _) = self.contenders(first).next()?;
         self.contenders(first).find(|(other, _)| *other != one)?;
         let mut standing = NewestSiblings::default();
