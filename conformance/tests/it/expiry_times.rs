@@ -275,12 +275,41 @@ fn a_slow_clock_stays_corrected_through_a_pause_or_a_partition() {
 
 #[test]
 fn a_link_that_is_slow_for_a_while_shortens_no_ttl() {
-    let mut cluster = Cluster::of(3).form();
-    cluster.pass(MINUTE);
-    cluster.disturb(
-        Scope::Everywhere,
-        Effect::Delay(Delay::constant(2500 * MILLI)),
-    );
-    cluster.pass(20 * SECOND);
-    assert_ttl_is_exact(&mut cluster, Cluster::heal);
+    // The last slow datagrams arrive after the link has recovered.
+    for since_recovery in [0, 1000, 2000, 3000].map(|it| it * MILLI) {
+        let mut cluster = Cluster::of(3).form();
+        cluster.pass(MINUTE);
+        let delay = Effect::Delay(Delay::constant(3500 * MILLI));
+        cluster.disturb(Scope::Everywhere, delay);
+        cluster.pass(20 * SECOND);
+        if !since_recovery.is_zero() {
+            cluster.heal();
+            cluster.pass(since_recovery);
+        }
+        assert_ttl_is_exact(&mut cluster, Cluster::heal);
+    }
+}
+
+#[test]
+fn a_link_that_stays_slow_backdates_no_write() {
+    for is_slow_from_start in [false, true] {
+        let delay = Delay::constant(2500 * MILLI);
+        let mut cluster = if is_slow_from_start {
+            Cluster::of(3).delay(delay).form()
+        } else {
+            let mut cluster = Cluster::of(3).form();
+            cluster.pass(MINUTE);
+            cluster.disturb(Scope::Everywhere, Effect::Delay(delay));
+            cluster
+        };
+        cluster.pass(2 * MINUTE);
+        cluster.put(0, "owner", "earlier");
+        cluster.pass(SECOND);
+        put_for(&mut cluster, 1, "owner", 10 * MINUTE);
+        let expiry = cluster.node(1).wall_clock().saturating_add(10 * MINUTE);
+        cluster.pass(MINUTE);
+        assert_eq!(cluster.read(2, "owner"), ["brief"]);
+        let read = cluster.node(2).get(&key("owner")).unwrap();
+        assert_eq!(read.expires_at, Some(expiry));
+    }
 }

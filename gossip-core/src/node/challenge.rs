@@ -212,6 +212,8 @@ impl Node {
     pub(super) fn on_pong(&mut self, source: Source, token: u32) {
         self.failure.on_pong(&self.env, source.sender.id, token);
         #[cfg(feature = "map")]
+        self.clocks.on_pong(&self.env, source.sender.id, token);
+        #[cfg(feature = "map")]
         self.shared_map
             .on_pong(&self.env, &mut self.effects, source.sender.id, token);
         #[cfg(feature = "map")]

@@ -1,5 +1,7 @@
 //! Clock skew detection: compares the local wall clock with those of peers (rules C2 to C5).
 
+#[cfg(feature = "map")]
+mod delay_check;
 mod samples;
 #[cfg(feature = "map")]
 mod steady_offset;
@@ -15,6 +17,8 @@ use crate::base::identity::{Generation, NodeId};
 use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members};
 use crate::model::membership::MemberState;
+#[cfg(feature = "map")]
+use delay_check::DelayCheck;
 use samples::{OwnClock, PeerClocks};
 #[cfg(feature = "map")]
 use steady_offset::{Basis, SteadyOffset};
@@ -41,6 +45,8 @@ pub(crate) struct ClockSkew {
     queued_until: Instant,
     #[cfg(feature = "map")]
     steady: SteadyOffset,
+    #[cfg(feature = "map")]
+    delay: DelayCheck,
 }
 
 impl ClockSkew {
@@ -87,7 +93,7 @@ impl ClockSkew {
             self.update_voters(env, members);
         }
         #[cfg(feature = "map")]
-        self.update_steady_offset(env, members);
+        self.update_steady_offset(env, members, effects, (peer, wall));
         self.review_own_clock(env, members, effects);
         if by > env.config.max_clock_skew
             && (is_clockless
@@ -215,25 +221,58 @@ impl ClockSkew {
         )
     }
 
+    /// Passes the median on after a sample, unless a slow link may explain it.
     #[cfg(feature = "map")]
-    fn update_steady_offset(&mut self, env: &Env, members: &Members) {
+    fn update_steady_offset(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        (peer, wall): (NodeId, UnixTime),
+    ) {
+        let Some((median, basis)) = self.median(env, members) else {
+            return;
+        };
+        let lag = Duration::from_millis(median.min(0).unsigned_abs());
+        let may_be_delay = lag > samples::MAX_NETWORK_DELAY;
+        // A nearby peer says nothing about the link to the others.
+        let is_peer_behind =
+            wall.saturating_add(samples::MAX_NETWORK_DELAY) < env.clock.wall(env.now);
+        if may_be_delay && is_peer_behind && members.table.is_live(peer) {
+            self.delay.start(env, effects, peer);
+        }
+        if !may_be_delay || self.delay.has_passed(env) {
+            self.steady.on_median(env, median, basis);
+        } else {
+            self.steady.on_doubtful_median();
+        }
+    }
+
+    /// The median of all clocks less the local one, in milliseconds, if a majority is known.
+    #[cfg(feature = "map")]
+    fn median(&self, env: &Env, members: &Members) -> Option<(i64, Basis)> {
         let voters = self.voters.count(env, members);
         // A step may have been a sleep, after which old datagrams are still queued.
         let samples = self.samples.since_step(env.config.interval);
         let offsets = samples.offsets_with_own(env.now, env.clock.wall(env.now));
         if offsets.len().saturating_mul(2) <= voters.saturating_add(1) {
-            return;
+            return None;
         }
         match *offsets.as_slice() {
-            [earlier, _] => self.steady.on_median(env, earlier, Basis::LonePeer),
+            [earlier, _] => Some((earlier, Basis::LonePeer)),
             [_, _, _, ..] => {
                 // Both halves of a tie must choose alike. The later clock shortens no TTL.
-                let median = offsets.get(offsets.len().div_euclid(2)).copied();
-                let median = median.unwrap_or_default();
-                self.steady.on_median(env, median, Basis::Majority);
+                let median = offsets.get(offsets.len().div_euclid(2))?;
+                Some((*median, Basis::Majority))
             }
-            [] | [_] => {}
+            [] | [_] => None,
         }
+    }
+
+    /// Handles a pong, which may show that the link is not slow.
+    #[cfg(feature = "map")]
+    pub(crate) fn on_pong(&mut self, env: &Env, from: NodeId, token: u32) {
+        self.delay.on_pong(env, from, token);
     }
 
     /// The time at which a TTL begins (rule M4): the local one, unless a majority outvotes it

@@ -53,6 +53,11 @@ impl SteadyOffset {
             .filter(|it| it.basis == Basis::Majority || it.is_recent(env))
     }
 
+    /// Restarts the wait for lower medians.
+    pub(super) const fn on_doubtful_median(&mut self) {
+        self.lower = None;
+    }
+
     pub(super) fn on_median(&mut self, env: &Env, median: i64, basis: Basis) {
         // One peer must not move the clock while the others restart.
         let is_majority = |it: Estimate| it.basis == Basis::Majority && it.is_recent(env);
