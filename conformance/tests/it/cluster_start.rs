@@ -121,6 +121,38 @@ fn a_call_that_arrives_just_in_time_over_a_long_link_ends_the_wait() {
     assert_eq!(cluster.read(0, "limit"), ["500"]);
 }
 
+/// Node 0 has no seeds. Nodes 1 and 2 list it, and all others list node 3.
+#[test]
+fn a_seed_that_few_members_list_is_called_in_time() {
+    let options = Cluster::of(50).seeds([0, 3]).each(|number, config| {
+        let listed = match number {
+            0 => 0..0,
+            1 | 2 => 0..2,
+            _ => 1..2,
+        };
+        config.seeds = config.seeds[listed].to_vec();
+    });
+    let mut cluster = options.form();
+    cluster.put(3, "limit", "500");
+    cluster.pass(30 * SECOND);
+    let restart_seed = |cluster: &mut Cluster| {
+        cluster.leave(0);
+        cluster.pass(2 * SECOND);
+        cluster.restart(0);
+        cluster.until(20 * SECOND, are_ready(&[0]));
+        assert_eq!(cluster.read(0, "limit"), ["500"]);
+    };
+    for _ in 0..3 {
+        restart_seed(&mut cluster);
+    }
+    // The duty ends with the process that has it.
+    cluster.leave(2);
+    for _ in 0..3 {
+        cluster.restart(1);
+        restart_seed(&mut cluster);
+    }
+}
+
 #[test]
 #[ignore = "long"]
 fn a_seed_that_is_gone_costs_a_few_calls_and_lookups_per_interval() {

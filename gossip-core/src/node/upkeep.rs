@@ -153,7 +153,7 @@ impl Node {
             #[cfg(feature = "map")]
             map: self.map_fanout(all),
         };
-        let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
+        let (env, members, effects) = (&self.env, &mut self.members, &mut self.effects);
         let removed_addresses = self.removal.removed_addresses.len();
         let is_silent = |id| self.failure.finds_silent(id);
         let removed_addresses = contact_peers(
@@ -174,7 +174,7 @@ impl Node {
             let listed = members.table.live_in_datacenter(env.own_id);
             let running = self.failure.attendance(members).estimate(listed);
             self.absent_seeds
-                .on_round(env, members, node, running, is_own);
+                .on_round(env, members, effects, node, running, is_own);
             // A lone node has contacted all of its seeds already.
             if members.table.live_len() > 1 {
                 for seed in self.absent_seeds.addresses() {

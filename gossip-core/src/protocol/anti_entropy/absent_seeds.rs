@@ -3,21 +3,40 @@
 //! Such a seed may have restarted without its data, and then starts a new cluster unless a member
 //! calls it in time (rule N3c). The members take turns, so that a seed which is gone for good costs
 //! a few calls per interval in a cluster of any size. The same turns serve for the lookups of names.
+//! Where turns are rare, a member with the [duty](super::seed_duty) for a seed has every turn.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use super::round::NodeFacts;
-use crate::base::time::nanos;
-use crate::context::{Env, Members};
+use super::seed_duty;
+use crate::base::time::{Instant, nanos};
+use crate::context::{Effects, Env, Members};
 
 /// How many members of a datacenter look for the absent seeds in each round, on average.
 const CALLERS: u64 = 3;
+
+/// The largest datacenter in which every member has a turn while a seed waits (rule N3c).
+const MAX_MEMBERS_WITHOUT_DUTY: u64 = 12;
+
+/// The time from its join until a member reviews the duties out of turn, since it may be the only
+/// one that lists a seed. Members that start together learn of each other's duties by then.
+const FIRST_REVIEW_INTERVALS: u32 = 3;
+
+/// The review of the duties that follows the join.
+#[derive(Clone, Copy, Debug, Default)]
+enum FirstReview {
+    #[default]
+    Unscheduled,
+    At(Instant),
+    Done,
+}
 
 /// The seeds that this node looks for in the current round.
 #[derive(Debug, Default)]
 pub(crate) struct AbsentSeeds {
     is_own_turn: bool,
+    first_review: FirstReview,
     addresses: Vec<SocketAddr>,
 }
 
@@ -28,12 +47,21 @@ impl AbsentSeeds {
     pub(crate) fn on_round(
         &mut self,
         env: &Env,
-        members: &Members,
+        members: &mut Members,
+        effects: &mut Effects,
         node: NodeFacts,
         running: u64,
         is_own: impl Fn(SocketAddr) -> bool,
     ) {
-        self.is_own_turn = has_turn(env, members, running);
+        let has_turn = has_turn(env, members, running);
+        let is_first_review = self.advance_first_review(env);
+        let needs_duties = running > MAX_MEMBERS_WITHOUT_DUTY;
+        let may_take_duty = needs_duties && (has_turn || is_first_review);
+        if may_take_duty || seed_duty::has_duty(env, members) {
+            let seeds = env.config.seeds.iter().copied();
+            seed_duty::review(env, members, effects, seeds.filter(|it| !is_own(*it)));
+        }
+        self.is_own_turn = has_turn || seed_duty::has_duty(env, members);
         self.addresses.clear();
         if !self.is_own_turn {
             return;
@@ -47,6 +75,21 @@ impl AbsentSeeds {
             if !node.has_just_started() || is_known() {
                 self.addresses.push(*seed);
             }
+        }
+    }
+
+    /// Returns whether the first review is due in this round.
+    fn advance_first_review(&mut self, env: &Env) -> bool {
+        match self.first_review {
+            FirstReview::Unscheduled => {
+                self.first_review = FirstReview::At(env.in_intervals(FIRST_REVIEW_INTERVALS));
+                false
+            }
+            FirstReview::At(due) if due <= env.now => {
+                self.first_review = FirstReview::Done;
+                true
+            }
+            FirstReview::At(_) | FirstReview::Done => false,
         }
     }
 
@@ -65,12 +108,14 @@ fn has_turn(env: &Env, members: &Members, running: u64) -> bool {
     if env.config.bridge && members.table.is_bridge(env.own_id) {
         return true;
     }
+    // The member with the duty is one of the callers.
+    let callers = CALLERS.saturating_sub(u64::from(running > MAX_MEMBERS_WITHOUT_DUTY));
     let round = env.now.as_nanos().checked_div(nanos(env.config.interval));
-    let offset = round.unwrap_or(0).wrapping_mul(CALLERS);
+    let offset = round.unwrap_or(0).wrapping_mul(callers);
     let turn = env
         .own_id
         .as_u64()
         .wrapping_add(offset)
         .checked_rem(running);
-    turn.is_none_or(|it| it < CALLERS)
+    turn.is_none_or(|it| it < callers)
 }

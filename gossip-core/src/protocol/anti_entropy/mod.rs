@@ -4,7 +4,7 @@
 //! [`AntiEntropy`] owns the partial deltas and the little state that is kept between exchanges.
 //!
 //! - [round] decides when rounds run and which peers they contact.
-//! - [absent_seeds] selects the seeds that a round looks for.
+//! - [absent_seeds] selects the seeds that a round looks for, and [seed_duty] who always does.
 //! - [encoding] decides what a SYN contains and encodes the steps, using [items].
 //! - [exchange] is the session between two nodes, and [step] one step of it.
 //! - [updates] advertises recent changes.
@@ -36,6 +36,7 @@ mod machine;
 mod narrowing;
 mod relocations;
 pub(crate) mod round;
+mod seed_duty;
 pub(crate) mod staging;
 pub(crate) mod step;
 #[cfg(test)]

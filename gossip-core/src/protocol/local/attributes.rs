@@ -9,7 +9,7 @@ use crate::base::key_value::{Key, Value};
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::{
     CAPABILITIES, CHANNEL_MARKER, COORDINATE, LOG_TOMBSTONE_DIVISOR, MAP_WITNESS,
-    MEMBERSHIP_SETTINGS,
+    MEMBERSHIP_SETTINGS, SEED_DUTY,
 };
 use crate::model::member_log::log::Log;
 
@@ -106,6 +106,7 @@ fn check(env: &Env, own: &Log, key: &[u8], value: Option<&[u8]>) -> Result<(), C
         .saturating_add(own.size_of(CHANNEL_MARKER))
         .saturating_add(own.size_of(MAP_WITNESS))
         .saturating_add(own.size_of(COORDINATE))
+        .saturating_add(own.size_of(SEED_DUTY))
         .saturating_add(own.size_of(MEMBERSHIP_SETTINGS));
     let size = own.size_with(env.age(), key, value);
     let size = size.saturating_sub(exempt);

@@ -454,6 +454,7 @@ fn fmt_entry(entry: &Entry<'_>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         }
         attribute::CAPABILITIES => write!(f, "capabilities {value:02x?}"),
         attribute::MEMBER_TOMBSTONE => write!(f, "removed"),
+        attribute::SEED_DUTY => write!(f, "seed duty {value:02x?}"),
         attribute::MAP_WITNESS => write!(f, "map witness {value:02x?}"),
         attribute::CHANNEL_MARKER => match broadcast::ChannelMarker::decode(value) {
             Some(marker) => write!(
