@@ -154,6 +154,21 @@ fn a_seed_that_few_members_list_is_called_in_time() {
 }
 
 #[test]
+fn one_member_keeps_the_duty_for_a_seed_after_a_partition() {
+    let mut cluster = Cluster::of(32).seeds([0]).form();
+    cluster.cut_off(0..16);
+    cluster.pass(MINUTE);
+    cluster.heal();
+    cluster.pass(MINUTE);
+    let mut always_calling = Vec::from_iter(cluster.numbers());
+    for _ in 0..10 {
+        cluster.pass(SECOND);
+        always_calling.retain(|it| cluster.node(*it).seed_lookup_period().is_some());
+    }
+    assert_eq!(always_calling.len(), 1, "{always_calling:?}");
+}
+
+#[test]
 #[ignore = "long"]
 fn a_seed_that_is_gone_costs_a_few_calls_and_lookups_per_interval() {
     for nodes in [10, 200] {

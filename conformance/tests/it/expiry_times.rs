@@ -110,6 +110,24 @@ fn old_clock_samples_after_a_pause_or_a_sleep_change_no_ttl() {
     }
 }
 
+/// The samples from before the sleep make its clock seem even faster.
+#[test]
+fn the_sleep_of_a_host_with_a_fast_clock_shortens_no_ttl() {
+    let mut cluster = Cluster::of(7).form();
+    cluster.set_clock(1, 10_000);
+    cluster.pass(MINUTE);
+    cluster.sleep(1);
+    cluster.pass(12 * SECOND);
+    cluster.resume(1);
+    for _ in 0..50 {
+        cluster.pass(100 * MILLI);
+        put_for(&mut cluster, 1, "lease", MINUTE);
+        let expiry = cluster.node(1).get(&key("lease")).unwrap().expires_at;
+        let now = cluster.node(0).wall_clock();
+        assert!(expiry.unwrap() > now.saturating_add(MINUTE - SECOND));
+    }
+}
+
 #[test]
 fn a_slow_peer_shortens_no_ttl_while_the_other_one_restarts() {
     for has_restarted in [false, true] {

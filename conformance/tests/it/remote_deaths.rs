@@ -413,3 +413,19 @@ fn a_site_is_up_again_after_its_gateways_have_lost_their_local_links() {
         check_view(&cluster, 0, &dead)
     });
 }
+
+/// Those next to the dead on the ring seem to have died with them. The inner ones observe only each
+/// other, so they write nothing when the partition ends.
+#[test]
+#[ignore = "long"]
+fn members_that_were_cut_off_beside_many_dead_ones_are_up_again_behind_gateways() {
+    let mut cluster = form(Routes::Firewall, 150, &GATEWAYS);
+    let mut ring = cluster.ring();
+    ring.retain(|it| *it > 4);
+    let (dead, living) = ring.split_at(40);
+    dead.iter().for_each(|it| cluster.crash(*it));
+    cluster.pass(45 * SECOND);
+    cluster.cut_off(living[..living.len() / 2].to_vec());
+    cluster.pass(30 * SECOND);
+    heal_and_check(&mut cluster, dead).unwrap();
+}
