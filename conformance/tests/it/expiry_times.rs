@@ -331,3 +331,42 @@ fn a_link_that_stays_slow_backdates_no_write() {
         assert_eq!(read.expires_at, Some(expiry));
     }
 }
+
+#[test]
+fn no_expired_counter_returns_beside_a_slow_clock_while_the_third_node_is_away() {
+    for is_partition in [false, true] {
+        let mut cluster = Cluster::of(3).form();
+        cluster.set_clock(2, -25_000);
+        cluster.pass(MINUTE);
+        for seconds in 1..150 {
+            let name = key(&format!("hits/{seconds}"));
+            cluster.command(1, Command::add_with_ttl(name, 1, seconds * SECOND));
+        }
+        cluster.pass(SECOND);
+        cluster.take_events();
+        if is_partition {
+            cluster.isolate([2]);
+            cluster.pass(75 * SECOND);
+            cluster.heal();
+        } else {
+            cluster.leave(0);
+        }
+        cluster.pass(140 * SECOND);
+        let is_written = |it: &Event| matches!(it, Event::MapChanged { new: Some(_), .. });
+        assert_eq!(cluster.count_events(is_written), 0, "{is_partition}");
+    }
+}
+
+#[test]
+fn a_fast_clock_is_corrected_in_a_cluster_with_writes() {
+    for nodes in [3, 8] {
+        let mut cluster = Cluster::of(nodes).form();
+        cluster.pass(MINUTE);
+        cluster.set_clock(1, 10_000);
+        for second in 0..20 {
+            cluster.put(0, "busy", &second.to_string());
+            cluster.pass(SECOND);
+        }
+        assert_ttl_is_exact(&mut cluster, |_| ());
+    }
+}

@@ -248,7 +248,8 @@ impl ClockSkew {
         }
     }
 
-    /// The median of all clocks less the local one, in milliseconds, if a majority is known.
+    /// The median of all clocks less the local one, in milliseconds, if a majority is known. With one
+    /// peer, it is that peer's offset.
     #[cfg(feature = "map")]
     fn median(&self, env: &Env, members: &Members) -> Option<(i64, Basis)> {
         let voters = self.voters.count(env, members);
@@ -259,7 +260,8 @@ impl ClockSkew {
             return None;
         }
         match *offsets.as_slice() {
-            [earlier, _] => Some((earlier, Basis::LonePeer)),
+            // One of the two is the local clock's 0.
+            [earlier, later] => Some((earlier.saturating_add(later), Basis::LonePeer)),
             [_, _, _, ..] => {
                 // Both halves of a tie must choose alike. The later clock shortens no TTL.
                 let median = offsets.get(offsets.len().div_euclid(2))?;
