@@ -73,7 +73,8 @@ impl StoredPeak {
     /// whether to store the encoding again.
     pub(super) fn update(&mut self, now: Instant, members: usize, hold: Duration) -> bool {
         if members >= self.members || hold.is_zero() {
-            self.members = members;
+            // Without TTL values nothing is stored, but the first of them may follow the decline.
+            self.members = self.members.max(members);
             return self.decline.take().is_some();
         }
         let decline = self.decline.get_or_insert_default();
