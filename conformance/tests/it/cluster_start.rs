@@ -145,7 +145,13 @@ fn a_seed_that_few_members_list_is_called_in_time() {
     for _ in 0..3 {
         restart_seed(&mut cluster);
     }
-    // The duty ends with the process that has it.
+    // A duty ends with the process that has it, and the other member still has its own.
+    for lister in [1, 2, 1, 2] {
+        cluster.crash(lister);
+        restart_seed(&mut cluster);
+        cluster.start(lister);
+        cluster.pass(5 * SECOND);
+    }
     cluster.leave(2);
     for _ in 0..3 {
         cluster.restart(1);
@@ -153,19 +159,57 @@ fn a_seed_that_few_members_list_is_called_in_time() {
     }
 }
 
+/// The exchanges that the members after the first start per interval.
+fn exchange_rate(cluster: &mut Cluster) -> u64 {
+    let exchanges = |cluster: &Cluster| -> u64 {
+        let members = cluster.numbers().skip(1).map(|it| cluster.node(it));
+        members.map(|it| it.metrics().exchanges).sum()
+    };
+    cluster.pass(MINUTE);
+    let before = exchanges(cluster);
+    cluster.pass(50 * SECOND);
+    (exchanges(cluster) - before) / 50
+}
+
+/// Each member has the duty for its predecessor, and each part of a partition has taken its own.
 #[test]
-fn one_member_keeps_the_duty_for_a_seed_after_a_partition() {
-    let mut cluster = Cluster::of(32).seeds([0]).form();
-    cluster.cut_off(0..16);
+fn duties_add_only_a_few_calls_to_a_seed_that_is_gone() {
+    let options = Cluster::of(42).seeds(0..42).each(|number, config| {
+        config.seeds = vec![config.seeds[0], config.seeds[number.saturating_sub(1)]];
+    });
+    let mut cluster = options.form();
+    cluster.cut_off(0..14);
+    cluster.cut_off(14..28);
     cluster.pass(MINUTE);
     cluster.heal();
-    cluster.pass(MINUTE);
-    let mut always_calling = Vec::from_iter(cluster.numbers());
-    for _ in 0..10 {
+    let idle = exchange_rate(&mut cluster);
+    cluster.leave(0);
+    let busy = exchange_rate(&mut cluster);
+    assert!((1..=6).contains(&(busy - idle)), "{idle} -> {busy}");
+}
+
+/// The seed has a new address, so the member that lists it has no record of it.
+#[test]
+fn a_member_that_has_just_joined_calls_a_seed_that_it_has_never_known() {
+    for nodes in [12, 30] {
+        let options = Cluster::of(nodes).spare(2).seeds([0, nodes]);
+        let options = options.each(move |number, config| match number.checked_sub(nodes) {
+            None => config.seeds.truncate(1),
+            Some(0) => config.seeds.clear(),
+            Some(_) => {}
+        });
+        let mut cluster = options.form();
+        cluster.put(0, "limit", "500");
+        // In the simulator, only a restart waits for a cluster.
+        cluster.start(nodes);
+        cluster.crash(nodes);
+        cluster.start(nodes + 1);
+        cluster.until(20 * SECOND, are_ready(&[nodes + 1]));
         cluster.pass(SECOND);
-        always_calling.retain(|it| cluster.node(*it).seed_lookup_period().is_some());
+        cluster.start(nodes);
+        cluster.until(20 * SECOND, are_ready(&[nodes]));
+        assert_eq!(cluster.read(nodes, "limit"), ["500"], "{nodes} nodes");
     }
-    assert_eq!(always_calling.len(), 1, "{always_calling:?}");
 }
 
 #[test]
@@ -184,9 +228,11 @@ fn a_seed_that_is_gone_costs_a_few_calls_and_lookups_per_interval() {
             for _ in 0..200 {
                 cluster.pass(SECOND);
                 let members = (3..nodes).map(|it| cluster.node(it));
-                turns += members.filter_map(|it| it.seed_lookup_period()).count();
+                turns += members
+                    .filter_map(|it| it.seed_lookup_period("any"))
+                    .count();
             }
-            ((exchanges(cluster) - before) / 200, turns / 200)
+            ((exchanges(cluster) - before) / 200, (turns + 100) / 200)
         };
         let (idle, idle_turns) = measure(&mut cluster);
         cluster.leave(2);

@@ -42,8 +42,6 @@ pub struct Resolver {
     schedules: BTreeMap<String, Schedule>,
     /// The names with a lookup in progress, including those that are no longer seeds.
     running: BTreeSet<String>,
-    /// The delay between lookups of a name, as of the last `poll`.
-    delay: Duration,
     /// When the next lookup is due. `None` if only the end of a lookup can start one.
     deadline: Option<Instant>,
     is_changed: bool,
@@ -63,11 +61,13 @@ struct Schedule {
     /// When the latest lookup ended.
     ended: Option<Instant>,
     has_failed: bool,
+    /// The delay between its lookups, as of the last `poll`.
+    delay: Duration,
 }
 
 impl Schedule {
-    fn due(&self, delay: Duration) -> Instant {
-        let due = self.ended.map(|ended| ended.saturating_add(delay));
+    fn due(&self) -> Instant {
+        let due = self.ended.map(|ended| ended.saturating_add(self.delay));
         due.unwrap_or(Instant::ORIGIN)
     }
 }
@@ -86,7 +86,6 @@ impl Resolver {
             added: Vec::new(),
             schedules: BTreeMap::new(),
             running: BTreeSet::new(),
-            delay: Duration::ZERO,
             deadline: None,
             is_changed: false,
             period: config.resolve_every.max(MIN_PERIOD),
@@ -148,11 +147,11 @@ impl Resolver {
         while let Ok((name, answer)) = self.answers.try_recv() {
             self.on_answer(now, &name, answer);
         }
-        let turn = node.seed_lookup_period();
-        let delay = turn.map_or(self.period, |it| it.min(self.period));
-        if delay != self.delay && !self.schedules.is_empty() {
-            self.delay = delay;
-            self.is_changed = true;
+        for (name, schedule) in &mut self.schedules {
+            let turn = node.seed_lookup_period(name);
+            let delay = turn.map_or(self.period, |it| it.min(self.period));
+            self.is_changed |= delay != schedule.delay;
+            schedule.delay = delay;
         }
         if self.is_changed || self.deadline.is_some_and(|due| due <= now) {
             self.start_lookups(now);
@@ -226,7 +225,7 @@ impl Resolver {
         while self.running.len() < MAX_LOOKUPS {
             let idle = self.schedules.iter();
             let idle = idle.filter(|(name, _)| !self.running.contains(*name));
-            let due = idle.map(|(name, schedule)| (schedule.due(self.delay), name));
+            let due = idle.map(|(name, schedule)| (schedule.due(), name));
             let Some((due, name)) = due.min() else { return };
             if due > now {
                 self.deadline = Some(due);

@@ -186,7 +186,6 @@ impl SeedList {
     }
 
     /// Each name with its latest addresses.
-    #[cfg(feature = "store")]
     pub(crate) fn named_addresses(&self) -> impl Iterator<Item = (&str, &[SocketAddr])> {
         let entries = self.entries.iter();
         entries.filter_map(|entry| Some((entry.name.as_deref()?, entry.addresses.as_slice())))

@@ -59,6 +59,7 @@ impl Node {
     /// A node that is leaving or has left ignores the list.
     pub fn handle_seeds(&mut self, now: Instant, list: &SeedList) {
         self.record_seed_names(list);
+        self.absent_seeds.on_seeds(list);
         let seeds = list.addresses();
         // Refused only by a node that is leaving, which needs no seeds.
         let _ = self.handle_command(now, Command::SetSeeds { seeds });
@@ -99,24 +100,24 @@ impl Node {
         self.local.skip_start_wait();
     }
 
-    /// The time between lookups of the seed names, while it is this node's turn to look them up.
+    /// The time between lookups of a seed's name, while it is this node's turn to look it up.
     /// Pass the results to [`handle_seeds`](Self::handle_seeds). O(1).
     ///
     /// A name can move to a new, empty node at any time, and a member must call that node before it
-    /// [starts a cluster](Readiness::AwaitingCluster). About three members per datacenter have the
+    /// [starts a cluster](Readiness::AwaitingCluster). Three or four members per datacenter have the
     /// turn at a time, and so does every node that is still joining. The period is two intervals, or
     /// one while a member misses a seed, and at most 2 s while joining. The view can change with any
     /// timeout.
     #[must_use]
-    pub fn seed_lookup_period(&self) -> Option<Duration> {
+    pub fn seed_lookup_period(&self, name: &str) -> Option<Duration> {
         if self.local.standing() == Standing::Joining {
             Some(self.env.intervals(2).min(SEED_RETRY_DELAY))
-        } else if !self.absent_seeds.addresses().is_empty() {
-            Some(self.env.intervals(1))
-        } else if self.absent_seeds.is_own_turn() {
+        } else if !self.absent_seeds.looks_up(name) {
+            None
+        } else if self.absent_seeds.addresses().is_empty() {
             Some(self.env.intervals(2))
         } else {
-            None
+            Some(self.env.intervals(1))
         }
     }
 

@@ -174,7 +174,7 @@ impl Node {
             let listed = members.table.live_in_datacenter(env.own_id);
             let running = self.failure.attendance(members).estimate(listed);
             self.absent_seeds
-                .on_round(env, members, effects, node, running, is_own);
+                .on_round(env, members, effects, running, is_own);
             // A lone node has contacted all of its seeds already.
             if members.table.live_len() > 1 {
                 for seed in self.absent_seeds.addresses() {

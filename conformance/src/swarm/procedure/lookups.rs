@@ -37,9 +37,9 @@ impl Lookups {
     /// Does the lookups that are due. Returns the command for the node if an address has changed.
     pub(super) fn poll(&mut self, world: &World, host: HostId) -> Option<Command> {
         let node = world.host(host).node()?;
-        let delay = node.seed_lookup_period().unwrap_or(RESOLVE_EVERY);
         let before = self.list.addresses();
         for (name, (seed, looked_up)) in &mut self.names {
+            let delay = node.seed_lookup_period(name).unwrap_or(RESOLVE_EVERY);
             if *looked_up + delay <= world.now() {
                 *looked_up = world.now();
                 let address = world.host(*seed).address();

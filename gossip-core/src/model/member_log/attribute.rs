@@ -52,7 +52,7 @@ pub(crate) const CHANNEL_MARKER: &[u8] = &[14];
 /// The dot of a write of a shared key, followed by its holder unless that is this member.
 pub(crate) const MAP_WITNESS: &[u8] = &[17];
 
-/// A Bloom filter of the seeds that the member looks for in every round.
+/// The hashes of the seeds that the member looks for in every round.
 pub(crate) const SEED_DUTY: &[u8] = &[18];
 
 /// The key as text, or `None` if it is not an application key.

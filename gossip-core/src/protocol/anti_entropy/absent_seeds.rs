@@ -3,13 +3,14 @@
 //! Such a seed may have restarted without its data, and then starts a new cluster unless a member
 //! calls it in time (rule N3c). The members take turns, so that a seed which is gone for good costs
 //! a few calls per interval in a cluster of any size. The same turns serve for the lookups of names.
-//! Where turns are rare, a member with the [duty](super::seed_duty) for a seed has every turn.
+//! Where turns are rare, the members with the [duty](super::seed_duty) for a seed look for that
+//! one in every round.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use super::round::NodeFacts;
-use super::seed_duty;
+use super::seed_duty::SeedDuty;
+use crate::api::seed::SeedList;
 use crate::base::time::{Instant, nanos};
 use crate::context::{Effects, Env, Members};
 
@@ -36,46 +37,50 @@ enum FirstReview {
 #[derive(Debug, Default)]
 pub(crate) struct AbsentSeeds {
     is_own_turn: bool,
+    duty: SeedDuty,
     first_review: FirstReview,
     addresses: Vec<SocketAddr>,
 }
 
 impl AbsentSeeds {
     /// Selects the seeds of a new round. `running` estimates the members of this datacenter that
-    /// can take turns. O(seeds × members) if it is this node's turn, and otherwise
-    /// O(1).
+    /// can take turns. O(seeds × members) with the turn or a duty, and otherwise O(1).
     pub(crate) fn on_round(
         &mut self,
         env: &Env,
         members: &mut Members,
         effects: &mut Effects,
-        node: NodeFacts,
         running: u64,
         is_own: impl Fn(SocketAddr) -> bool,
     ) {
-        let has_turn = has_turn(env, members, running);
+        self.is_own_turn = has_turn(env, members, running);
         let is_first_review = self.advance_first_review(env);
         let needs_duties = running > MAX_MEMBERS_WITHOUT_DUTY;
-        let may_take_duty = needs_duties && (has_turn || is_first_review);
-        if may_take_duty || seed_duty::has_duty(env, members) {
-            let seeds = env.config.seeds.iter().copied();
-            seed_duty::review(env, members, effects, seeds.filter(|it| !is_own(*it)));
+        let may_take_duty = needs_duties && (self.is_own_turn || is_first_review);
+        if may_take_duty || self.duty.is_held() {
+            self.duty.review(env, members, effects, &is_own);
         }
-        self.is_own_turn = has_turn || seed_duty::has_duty(env, members);
         self.addresses.clear();
-        if !self.is_own_turn {
+        if !self.is_own_turn && !self.duty.is_held() {
             return;
         }
-        for seed in &env.config.seeds {
-            if is_own(*seed) || members.table.has_live_member_at(*seed) {
+        let is_newcomer = !matches!(self.first_review, FirstReview::Done);
+        for &seed in &env.config.seeds {
+            let is_served = self.is_own_turn || self.duty.includes_address(seed);
+            if !is_served || is_own(seed) || members.table.has_live_member_at(seed) {
                 continue;
             }
             // A newcomer may not have learned of the seed yet, and a crowd of them would load it.
-            let is_known = || members.table.iter().any(|it| it.address() == Some(*seed));
-            if !node.has_just_started() || is_known() {
-                self.addresses.push(*seed);
+            let is_known = || members.table.iter().any(|it| it.address() == Some(seed));
+            if !is_newcomer || is_known() {
+                self.addresses.push(seed);
             }
         }
+    }
+
+    /// Records which seeds are names.
+    pub(crate) fn on_seeds(&mut self, list: &SeedList) {
+        self.duty.on_seeds(list);
     }
 
     /// Returns whether the first review is due in this round.
@@ -93,11 +98,12 @@ impl AbsentSeeds {
         }
     }
 
-    pub(crate) const fn is_own_turn(&self) -> bool {
-        self.is_own_turn
+    /// Whether this node has the turn, or the duty for this name.
+    pub(crate) fn looks_up(&self, name: &str) -> bool {
+        self.is_own_turn || self.duty.includes_name(name)
     }
 
-    /// The absent seeds, or none if it is not this node's turn.
+    /// The absent seeds that this node calls in this round.
     pub(crate) fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
@@ -108,7 +114,7 @@ fn has_turn(env: &Env, members: &Members, running: u64) -> bool {
     if env.config.bridge && members.table.is_bridge(env.own_id) {
         return true;
     }
-    // The member with the duty is one of the callers.
+    // The members with the duty call too.
     let callers = CALLERS.saturating_sub(u64::from(running > MAX_MEMBERS_WITHOUT_DUTY));
     let round = env.now.as_nanos().checked_div(nanos(env.config.interval));
     let offset = round.unwrap_or(0).wrapping_mul(callers);

@@ -1,71 +1,138 @@
-//! Makes one member of a large datacenter responsible for each seed (rule E18d).
+//! Makes two members of a large datacenter responsible for each seed (rule E18d).
 //!
 //! Turns come rarely there, which suffices only if many members list the seed. A member cannot
-//! know who else does, so the one with the duty publishes that it has it.
+//! know who else does, so those with the duty publish that they have it. A duty is for a seed as it
+//! is configured, because a member that lists an address cannot follow a name.
 
+use alloc::string::String;
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use siphasher::sip::SipHasher13;
 
+use crate::api::seed::SeedList;
 use crate::base::identity::NodeId;
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::{SEED_DUTY, encode_address};
 
-/// A Bloom filter of seed addresses. Its size does not depend on the number of seeds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Duty(u64);
+/// How many members have the duty for a seed. One of them may stop together with it.
+const DUTY_HOLDERS: usize = 2;
 
-impl Duty {
-    fn for_seed(seed: SocketAddr) -> Self {
-        let hash = SipHasher13::new().hash(&encode_address(seed));
-        let [a, b, c, ..] = hash.to_le_bytes();
-        let bit = |byte: u8| 1_u64.wrapping_shl(byte.into());
-        Self(bit(a) | bit(b) | bit(c))
+/// A node with more seeds takes no duty. So long a list is not particular to a few members.
+const MAX_DUTIES: usize = 16;
+
+/// Identifies a seed in the published duties.
+type SeedHash = [u8; 4];
+
+fn hash(bytes: &[u8]) -> SeedHash {
+    let [a, b, c, d, ..] = SipHasher13::new().hash(bytes).to_le_bytes();
+    [a, b, c, d]
+}
+
+fn published(members: &Members, id: NodeId) -> &[SeedHash] {
+    let value = members.table.get(id).and_then(|it| it.log().get(SEED_DUTY));
+    value.unwrap_or_default().as_chunks().0
+}
+
+/// The seeds that this node looks for in every round.
+#[derive(Debug, Default)]
+pub(super) struct SeedDuty {
+    /// The seeds that are names, with their latest addresses.
+    names: Vec<(String, Vec<SocketAddr>)>,
+    held: Vec<SeedHash>,
+}
+
+impl SeedDuty {
+    pub(super) fn on_seeds(&mut self, list: &SeedList) {
+        let names = list.named_addresses();
+        let names = names.map(|(name, addresses)| (name.into(), addresses.to_vec()));
+        self.names = names.collect();
     }
 
-    fn of(members: &Members, id: NodeId) -> Self {
-        let value = members.table.get(id).and_then(|it| it.log().get(SEED_DUTY));
-        let bytes = value.and_then(<[u8]>::first_chunk);
-        Self(bytes.map_or(0, |it| u64::from_le_bytes(*it)))
+    pub(super) const fn is_held(&self) -> bool {
+        !self.held.is_empty()
     }
 
-    const fn includes(self, other: Self) -> bool {
-        self.0 & other.0 == other.0
+    pub(super) fn includes_name(&self, name: &str) -> bool {
+        self.is_held() && self.held.contains(&hash(name.as_bytes()))
+    }
+
+    /// Whether this address belongs to a seed for which the node has the duty.
+    pub(super) fn includes_address(&self, seed: SocketAddr) -> bool {
+        let mut names = self.names.iter();
+        self.held.contains(&hash(&encode_address(seed)))
+            || names.any(|(name, addresses)| addresses.contains(&seed) && self.includes_name(name))
+    }
+
+    /// The configured seeds, except for those that stand for this node alone.
+    fn seeds(&self, env: &Env, is_own: impl Fn(SocketAddr) -> bool) -> Vec<SeedHash> {
+        let mut seeds = Vec::new();
+        for (name, addresses) in &self.names {
+            if addresses.is_empty() || !addresses.iter().all(|it| is_own(*it)) {
+                seeds.push(hash(name.as_bytes()));
+            }
+        }
+        for seed in &env.config.seeds {
+            let is_named = self.names.iter().any(|(_, it)| it.contains(seed));
+            if !is_named && !is_own(*seed) {
+                seeds.push(hash(&encode_address(*seed)));
+            }
+        }
+        seeds
+    }
+
+    /// Takes the duties that too few members have, and yields those that enough members with lower
+    /// ids have. O(members × seeds).
+    pub(super) fn review(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        is_own: impl Fn(SocketAddr) -> bool,
+    ) {
+        let mut seeds = self.seeds(env, is_own);
+        if seeds.len() > MAX_DUTIES {
+            seeds.clear();
+        }
+        seeds.retain(|seed| {
+            let is_held = self.held.contains(seed);
+            let live = members.table.local_ring(env.own_id).live().iter();
+            let rivals = live.filter(|id| {
+                let goes_first = **id < env.own_id || (!is_held && **id != env.own_id);
+                goes_first && published(members, **id).contains(seed)
+            });
+            rivals.take(DUTY_HOLDERS).count() < DUTY_HOLDERS
+        });
+        if seeds != published(members, env.own_id) {
+            let value = (!seeds.is_empty()).then_some(seeds.as_flattened());
+            effects.publish(env, members, SEED_DUTY, value);
+        }
+        self.held = seeds;
     }
 }
 
-/// Whether this node is responsible for any seed. O(1).
-pub(super) fn has_duty(env: &Env, members: &Members) -> bool {
-    Duty::of(members, env.own_id) != Duty::default()
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::testing::context;
 
-/// Takes the duty for the seeds that no other member has, and yields it to members with a lower id.
-/// O(members + seeds × members with a duty).
-pub(super) fn review(
-    env: &Env,
-    members: &mut Members,
-    effects: &mut Effects,
-    seeds: impl Iterator<Item = SocketAddr>,
-) {
-    let held = Duty::of(members, env.own_id);
-    let mut others = alloc::vec::Vec::new();
-    for &id in members.table.local_ring(env.own_id).live() {
-        let duty = Duty::of(members, id);
-        if id != env.own_id && duty != Duty::default() {
-            others.push((id, duty));
-        }
-    }
-    let mut wanted = Duty::default();
-    for seed in seeds.map(Duty::for_seed) {
-        let is_held = held.includes(seed);
-        let mut rivals = others.iter().filter(|(_, duty)| duty.includes(seed));
-        if !rivals.any(|(id, _)| !is_held || *id < env.own_id) {
-            wanted.0 |= seed.0;
-        }
-    }
-    if wanted != held {
-        let value = wanted.0.to_le_bytes();
-        let value = (wanted != Duty::default()).then_some(value.as_slice());
-        effects.publish(env, members, SEED_DUTY, value);
+    #[test]
+    fn the_duty_for_a_name_does_not_depend_on_its_address() {
+        let mut it = context(|_| ());
+        let mut list = SeedList::parse(&[], &["seed.example:1".into()]).unwrap();
+        let mut duty = SeedDuty::default();
+        duty.on_seeds(&list);
+        duty.review(&it.env, &mut it.members, &mut it.effects, |_| false);
+        assert!(duty.includes_name("seed.example:1"));
+        assert!(!duty.includes_name("other.example:1"));
+
+        let address = "10.9.0.1:1".parse().unwrap();
+        list.found("seed.example:1", [address], address);
+        duty.on_seeds(&list);
+        it.env.config.seeds = list.addresses();
+        duty.review(&it.env, &mut it.members, &mut it.effects, |_| false);
+        assert!(duty.includes_address(address));
+        let duties = published(&it.members, it.env.own_id);
+        assert_eq!(duties, [hash(b"seed.example:1")]);
     }
 }
