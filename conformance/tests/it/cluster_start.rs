@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use conformance::sim::network::Delay;
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND};
-use gossip_core::{Event, Readiness};
+use gossip_core::{Command, Event, Readiness};
 
 /// The wait for a running cluster, with the default settings.
 const WAIT: Duration = Duration::from_millis(6500);
@@ -156,6 +156,38 @@ fn a_seed_that_few_members_list_is_called_in_time() {
     for _ in 0..3 {
         cluster.restart(1);
         restart_seed(&mut cluster);
+    }
+}
+
+/// Node 0 has no seeds, and only node 1 lists it.
+#[test]
+fn a_seed_is_called_in_time_just_after_a_scale_out_or_a_new_seed_list() {
+    for (is_scale_out, seed) in [true, false].into_iter().cycle().zip(1..=6) {
+        let options = Cluster::of(8).spare(52).seed(seed).seeds([0, 2]);
+        let options = options.each(|number, config| match number {
+            0 => config.seeds.clear(),
+            1 => {}
+            _ => drop(config.seeds.remove(0)),
+        });
+        let mut cluster = options.form();
+        cluster.put(2, "limit", "500");
+        let seeds = cluster.node(1).seeds().to_vec();
+        if !is_scale_out {
+            let seeds = seeds[1..].to_vec();
+            cluster.command(1, Command::SetSeeds { seeds });
+        }
+        cluster.pass(15 * SECOND);
+        (8..60).for_each(|number| cluster.start(number));
+        cluster.pass(2 * SECOND);
+        if !is_scale_out {
+            cluster.pass(15 * SECOND);
+            cluster.command(1, Command::SetSeeds { seeds });
+        }
+        cluster.leave(0);
+        cluster.pass(2 * SECOND);
+        cluster.restart(0);
+        cluster.until(20 * SECOND, are_ready(&[0]));
+        assert_eq!(cluster.read(0, "limit"), ["500"], "seed {seed}");
     }
 }
 

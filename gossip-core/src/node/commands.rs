@@ -199,6 +199,7 @@ impl Node {
             Command::SetSeeds { seeds } => {
                 #[cfg(feature = "store")]
                 self.review_affiliation();
+                self.absent_seeds.on_seeds_set();
                 self.set_seeds(seeds);
                 Ok(())
             }

@@ -20,13 +20,16 @@ const CALLERS: u64 = 3;
 /// The largest datacenter in which every member has a turn while a seed waits (rule N3c).
 const MAX_MEMBERS_WITHOUT_DUTY: u64 = 12;
 
-/// The time from its join until a member reviews the duties out of turn, since it may be the only
-/// one that lists a seed. Members that start together learn of each other's duties by then.
-const FIRST_REVIEW_INTERVALS: u32 = 3;
+/// The time from a change until a member reviews the duties out of turn, since it may be the only
+/// one that lists a seed. If many members see that change, their turns have settled it by then.
+const REVIEW_DELAY_INTERVALS: u32 = 3;
 
-/// The review of the duties that follows the join.
+/// The time after its join in which a member may not have learned of a live seed.
+const NEWCOMER_INTERVALS: u32 = 3;
+
+/// The review of the duties that follows the join, new seeds, or the datacenter's growth.
 #[derive(Clone, Copy, Debug, Default)]
-enum FirstReview {
+enum ExtraReview {
     #[default]
     Unscheduled,
     At(Instant),
@@ -38,7 +41,8 @@ enum FirstReview {
 pub(crate) struct AbsentSeeds {
     is_own_turn: bool,
     duty: SeedDuty,
-    first_review: FirstReview,
+    extra_review: ExtraReview,
+    first_round: Option<Instant>,
     addresses: Vec<SocketAddr>,
 }
 
@@ -54,9 +58,13 @@ impl AbsentSeeds {
         is_own: impl Fn(SocketAddr) -> bool,
     ) {
         self.is_own_turn = has_turn(env, members, running);
-        let is_first_review = self.advance_first_review(env);
+        let first_round = *self.first_round.get_or_insert(env.now);
         let needs_duties = running > MAX_MEMBERS_WITHOUT_DUTY;
-        let may_take_duty = needs_duties && (self.is_own_turn || is_first_review);
+        if !needs_duties {
+            self.extra_review = ExtraReview::Unscheduled;
+        }
+        let is_review_due = needs_duties && self.advance_extra_review(env);
+        let may_take_duty = needs_duties && (self.is_own_turn || is_review_due);
         if may_take_duty || self.duty.is_held() {
             self.duty.review(env, members, effects, &is_own);
         }
@@ -64,7 +72,7 @@ impl AbsentSeeds {
         if !self.is_own_turn && !self.duty.is_held() {
             return;
         }
-        let is_newcomer = !matches!(self.first_review, FirstReview::Done);
+        let is_newcomer = env.now - first_round < env.intervals(NEWCOMER_INTERVALS);
         for &seed in &env.config.seeds {
             let is_served = self.is_own_turn || self.duty.includes_address(seed);
             if !is_served || is_own(seed) || members.table.has_live_member_at(seed) {
@@ -83,18 +91,25 @@ impl AbsentSeeds {
         self.duty.on_seeds(list);
     }
 
-    /// Returns whether the first review is due in this round.
-    fn advance_first_review(&mut self, env: &Env) -> bool {
-        match self.first_review {
-            FirstReview::Unscheduled => {
-                self.first_review = FirstReview::At(env.in_intervals(FIRST_REVIEW_INTERVALS));
+    /// Prompts a review of the duties.
+    pub(crate) const fn on_seeds_set(&mut self) {
+        if matches!(self.extra_review, ExtraReview::Done) {
+            self.extra_review = ExtraReview::Unscheduled;
+        }
+    }
+
+    /// Returns whether the extra review is due in this round.
+    fn advance_extra_review(&mut self, env: &Env) -> bool {
+        match self.extra_review {
+            ExtraReview::Unscheduled => {
+                self.extra_review = ExtraReview::At(env.in_intervals(REVIEW_DELAY_INTERVALS));
                 false
             }
-            FirstReview::At(due) if due <= env.now => {
-                self.first_review = FirstReview::Done;
+            ExtraReview::At(due) if due <= env.now => {
+                self.extra_review = ExtraReview::Done;
                 true
             }
-            FirstReview::At(_) | FirstReview::Done => false,
+            ExtraReview::At(_) | ExtraReview::Done => false,
         }
     }
 

@@ -24,6 +24,8 @@ const MAX_DUTIES: usize = 16;
 /// Identifies a seed in the published duties.
 type SeedHash = [u8; 4];
 
+type Duties = heapless::Vec<SeedHash, MAX_DUTIES>;
+
 fn hash(bytes: &[u8]) -> SeedHash {
     let [a, b, c, d, ..] = SipHasher13::new().hash(bytes).to_le_bytes();
     [a, b, c, d]
@@ -39,7 +41,7 @@ fn published(members: &Members, id: NodeId) -> &[SeedHash] {
 pub(super) struct SeedDuty {
     /// The seeds that are names, with their latest addresses.
     names: Vec<(String, Vec<SocketAddr>)>,
-    held: Vec<SeedHash>,
+    held: Duties,
 }
 
 impl SeedDuty {
@@ -49,7 +51,7 @@ impl SeedDuty {
         self.names = names.collect();
     }
 
-    pub(super) const fn is_held(&self) -> bool {
+    pub(super) fn is_held(&self) -> bool {
         !self.held.is_empty()
     }
 
@@ -64,21 +66,22 @@ impl SeedDuty {
             || names.any(|(name, addresses)| addresses.contains(&seed) && self.includes_name(name))
     }
 
-    /// The configured seeds, except for those that stand for this node alone.
-    fn seeds(&self, env: &Env, is_own: impl Fn(SocketAddr) -> bool) -> Vec<SeedHash> {
-        let mut seeds = Vec::new();
+    /// The configured seeds, except for those that stand for this node alone. `None` if they are
+    /// too many.
+    fn seeds(&self, env: &Env, is_own: impl Fn(SocketAddr) -> bool) -> Option<Duties> {
+        let mut seeds = Duties::new();
         for (name, addresses) in &self.names {
             if addresses.is_empty() || !addresses.iter().all(|it| is_own(*it)) {
-                seeds.push(hash(name.as_bytes()));
+                seeds.push(hash(name.as_bytes())).ok()?;
             }
         }
         for seed in &env.config.seeds {
             let is_named = self.names.iter().any(|(_, it)| it.contains(seed));
             if !is_named && !is_own(*seed) {
-                seeds.push(hash(&encode_address(*seed)));
+                seeds.push(hash(&encode_address(*seed))).ok()?;
             }
         }
-        seeds
+        Some(seeds)
     }
 
     /// Takes the duties that too few members have, and yields those that enough members with lower
@@ -90,10 +93,7 @@ impl SeedDuty {
         effects: &mut Effects,
         is_own: impl Fn(SocketAddr) -> bool,
     ) {
-        let mut seeds = self.seeds(env, is_own);
-        if seeds.len() > MAX_DUTIES {
-            seeds.clear();
-        }
+        let mut seeds = self.seeds(env, is_own).unwrap_or_default();
         seeds.retain(|seed| {
             let is_held = self.held.contains(seed);
             let live = members.table.local_ring(env.own_id).live().iter();
@@ -103,7 +103,7 @@ impl SeedDuty {
             });
             rivals.take(DUTY_HOLDERS).count() < DUTY_HOLDERS
         });
-        if seeds != published(members, env.own_id) {
+        if seeds.as_slice() != published(members, env.own_id) {
             let value = (!seeds.is_empty()).then_some(seeds.as_flattened());
             effects.publish(env, members, SEED_DUTY, value);
         }
