@@ -153,7 +153,7 @@ fn newcomers_take_turns_behind_a_short_queue() {
 #[test]
 #[ignore = "long"]
 fn newcomers_that_get_no_flow_do_not_collapse_the_link_of_their_seed() {
-    let times = each_draw(6, || {
+    let times = each_draw(12, || {
         let link = Bandwidth::symmetric(125_000).with_queue(500 * MILLI);
         let options = Cluster::of(1).spare(88).seeds([0]);
         let options = options.datacenters(&[81, 1, 1, 1, 1, 1, 1, 1, 1]);

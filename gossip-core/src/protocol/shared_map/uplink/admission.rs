@@ -95,6 +95,13 @@ impl Uplink {
         1
     }
 
+    /// Whether a waiting peer would be served if it asked again. An invitation that ends in another
+    /// refusal costs a chunk, and many of those would fill the link.
+    pub(crate) fn may_invite(&self, env: &Env) -> bool {
+        let is_limited = !self.uploads.has_free_flow() && self.window_loss.is_limiting(env.now);
+        self.uploads.has_capacity(env) && !is_limited
+    }
+
     /// Records how many flows carry a delta.
     pub(crate) const fn set_flows(&mut self, flows: u32) {
         self.uploads.set_flows(flows);

@@ -36,6 +36,11 @@ pub(crate) struct WindowRequest {
 }
 
 impl WindowLoss {
+    /// Whether the link counts as full, and one peer has its turn.
+    pub(super) fn is_limiting(&self, now: Instant) -> bool {
+        now < self.shared_until && self.served.is_some_and(|(_, until)| now < until)
+    }
+
     /// Returns how many chunks may be sent to a peer that has received `sent` bytes of its delta.
     pub(super) fn admit(&mut self, env: &Env, request: WindowRequest, sent: usize) -> u32 {
         let WindowRequest {
