@@ -370,3 +370,22 @@ fn a_fast_clock_is_corrected_in_a_cluster_with_writes() {
         assert_ttl_is_exact(&mut cluster, |_| ());
     }
 }
+
+#[test]
+fn two_nodes_agree_on_a_ttl_although_only_one_has_known_a_majority() {
+    for restarted in [1, 2] {
+        let mut cluster = Cluster::of(3).seeds(0..3).form();
+        cluster.set_clock(2, -25_000);
+        cluster.pass(MINUTE);
+        cluster.leave(0);
+        cluster.pass(MINUTE);
+        cluster.restart(restarted);
+        cluster.pass(2 * MINUTE);
+        put_for(&mut cluster, 2, "lease", 10 * SECOND);
+        let reads = |it: &Cluster| [1, 2].map(|at| it.node(at).get(&key("lease")).is_some());
+        cluster.pass(9900 * MILLI);
+        assert_eq!(reads(&cluster), [true; 2], "{restarted}");
+        cluster.pass(200 * MILLI);
+        assert_eq!(reads(&cluster), [false; 2], "{restarted}");
+    }
+}

@@ -51,6 +51,13 @@ impl Node {
         self.shared_map.ttl_start(&self.env)
     }
 
+    /// How long [`Node::expiry_time`] will still stand still, instead of stepping back.
+    #[cfg(feature = "unstable")]
+    #[must_use]
+    pub fn expiry_stall(&self) -> core::time::Duration {
+        self.shared_map.expiry_stall(&self.env)
+    }
+
     /// The time by which reads decide expiry: the wall clock, corrected by the clocks of the peers.
     #[doc(hidden)]
     #[must_use]

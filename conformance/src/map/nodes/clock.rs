@@ -1,7 +1,7 @@
 //! A node's read clock, by which TTLs end: its wall clock, or the median of its peers'.
 //!
 //! The median depends on which samples have arrived, and how long they took. The checker therefore
-//! asks the node, and requires that the answer is the clock of some host.
+//! asks the node, and requires that the answer is the clock of some host, or is waiting for one.
 
 use gossip_core::Command;
 
@@ -16,9 +16,6 @@ pub(super) const MAX_DELAY: u64 = 10;
 
 /// How much older than its peer's clock a sample can be, with rounding.
 const MAX_SAMPLE_AGE: u64 = MAX_DELAY + 2;
-
-/// A read clock stands still instead of stepping back by up to this many milliseconds.
-const MAX_STALL: u64 = 2000;
 
 impl Run<'_> {
     pub(super) fn wall(&self, at: usize) -> u64 {
@@ -57,7 +54,7 @@ impl Run<'_> {
     pub(super) fn ttl_start(&self, at: usize) -> Checked<u64> {
         let node = self.cluster.node(at);
         let (start, clock) = (node.ttl_start().as_millis(), node.expiry_time().as_millis());
-        if start != clock && !(self.wall(at)..=self.wall(at) + MAX_STALL).contains(&start) {
+        if start != clock && start != self.wall(at) {
             let detail = format!("n{at} begins a TTL at {start}, and reads by {clock}");
             return fail(Flaw::Mistimed, detail);
         }
@@ -68,7 +65,10 @@ impl Run<'_> {
         // This command writes nothing, but tells the node the time.
         let _ = self.ask(at, Command::Delete { key: key("unused") })?;
         let clock = self.cluster.node(at).expiry_time().as_millis();
-        let is_sampled = |wall: u64| (wall - MAX_SAMPLE_AGE..=wall + MAX_STALL).contains(&clock);
+        let stall = self.cluster.node(at).expiry_stall().as_millis();
+        let awaited = clock - u64::try_from(stall).expect("a stall is within the skew");
+        // Rounding can make a sample seem a millisecond later.
+        let is_sampled = |wall: u64| (wall - MAX_SAMPLE_AGE..=wall + 1).contains(&awaited);
         if clock > self.latest_clock() || !self.walls().any(is_sampled) {
             let ahead = i128::from(clock) - i128::from(self.wall(at));
             let detail = format!("the read clock of n{at} is {ahead:+} ms from its wall clock");

@@ -248,8 +248,7 @@ impl ClockSkew {
         }
     }
 
-    /// The median of all clocks less the local one, in milliseconds, if a majority is known. With one
-    /// peer, it is that peer's offset.
+    /// The median of all clocks less the local one, in milliseconds, if a majority is known.
     #[cfg(feature = "map")]
     fn median(&self, env: &Env, members: &Members) -> Option<(i64, Basis)> {
         let voters = self.voters.count(env, members);
@@ -260,8 +259,7 @@ impl ClockSkew {
             return None;
         }
         match *offsets.as_slice() {
-            // One of the two is the local clock's 0.
-            [earlier, later] => Some((earlier.saturating_add(later), Basis::LonePeer)),
+            [earlier, _] => Some((earlier, Basis::LonePeer)),
             [_, _, _, ..] => {
                 // Both halves of a tie must choose alike. The later clock shortens no TTL.
                 let median = offsets.get(offsets.len().div_euclid(2))?;
@@ -315,6 +313,12 @@ impl ClockSkew {
         } else {
             self.ttl_start(env)
         }
+    }
+
+    /// Whether the time of TTLs has changed from a majority's to the earlier of two clocks.
+    #[cfg(feature = "map")]
+    pub(crate) fn has_lost_majority(&self) -> bool {
+        self.steady.has_lost_majority()
     }
 
     /// How far the local clock has jumped forward since a peer last agreed with it.

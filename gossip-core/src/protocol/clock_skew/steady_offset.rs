@@ -4,9 +4,6 @@
 //! clock can therefore seem earlier than it is, but never later. The estimate follows each median at
 //! once, except further below the local clock: that takes lower medians for a while.
 
-use core::time::Duration;
-
-use super::samples::MAX_NETWORK_DELAY;
 use crate::base::time::Instant;
 use crate::context::Env;
 
@@ -46,6 +43,7 @@ pub(super) struct SteadyOffset {
     estimate: Option<Estimate>,
     /// Since when all medians have been lower, and the highest of them.
     lower: Option<(Instant, i64)>,
+    has_had_majority: bool,
 }
 
 impl SteadyOffset {
@@ -56,35 +54,23 @@ impl SteadyOffset {
             .filter(|it| it.basis == Basis::Majority || it.is_recent(env))
     }
 
+    /// Whether one peer has taken the place of a majority.
+    pub(super) fn has_lost_majority(&self) -> bool {
+        self.has_had_majority && self.estimate.is_some_and(|it| it.basis == Basis::LonePeer)
+    }
+
     /// Restarts the wait for lower medians.
     pub(super) const fn on_doubtful_median(&mut self) {
         self.lower = None;
     }
 
     pub(super) fn on_median(&mut self, env: &Env, median: i64, basis: Basis) {
-        match basis {
-            Basis::LonePeer => self.on_lone_peer(env, median),
-            Basis::Majority => self.follow(env, median, basis, env.now),
+        // One peer must not move the clock while the others restart.
+        let is_majority = |it: Estimate| it.basis == Basis::Majority && it.is_recent(env);
+        if basis == Basis::LonePeer && self.estimate.is_some_and(is_majority) {
+            return;
         }
-    }
-
-    fn on_lone_peer(&mut self, env: &Env, peer_ms: i64) {
-        let disagrees = Duration::from_millis(peer_ms.unsigned_abs()) > MAX_NETWORK_DELAY;
-        match self.estimate.filter(|it| it.basis == Basis::Majority) {
-            // One peer must not move the clock while the others restart.
-            Some(last) if last.is_recent(env) => {}
-            // The last majority has shown which of the two clocks is right.
-            Some(last) if disagrees => {
-                let is_peer_right =
-                    last.offset_ms.abs_diff(peer_ms) < last.offset_ms.unsigned_abs();
-                let offset_ms = if is_peer_right { peer_ms } else { 0 };
-                self.follow(env, offset_ms, Basis::Majority, last.renewed);
-            }
-            _ => self.follow(env, peer_ms.min(0), Basis::LonePeer, env.now),
-        }
-    }
-
-    fn follow(&mut self, env: &Env, median: i64, basis: Basis, renewed: Instant) {
+        self.has_had_majority |= basis == Basis::Majority;
         let floor = self.estimate.map_or(median, |it| it.offset_ms.min(0));
         let (since, highest) = self.lower.take().unwrap_or((env.now, median));
         let highest = highest.max(median);
@@ -99,7 +85,7 @@ impl SteadyOffset {
         self.estimate = Some(Estimate {
             offset_ms,
             basis,
-            renewed,
+            renewed: env.now,
         });
     }
 }

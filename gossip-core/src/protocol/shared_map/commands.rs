@@ -244,7 +244,7 @@ impl SharedMap {
             Command::Add { key, by } | Command::AddWithTtl { key, by, .. } => {
                 let ttl = command.counter_ttl();
                 // The command itself reports why it is refused.
-                let Ok(planned) = self.plan_addition(stamp, key, (*by, ttl)) else {
+                let Ok(planned) = self.plan_addition(env, stamp, key, (*by, ttl)) else {
                     return Ok(());
                 };
                 addition = planned;
@@ -369,7 +369,7 @@ impl SharedMap {
         let lead_ms = match stamping {
             Stamping::Hybrid => return hybrid,
             Stamping::Increment => 0,
-            Stamping::TtlStart => self.expiry_clock.lag_ms(),
+            Stamping::TtlStart => self.expiry_clock.lag_ms(env, &self.map),
         };
         self.expiry_clock
             .next_stamp(env, &self.map, hybrid, lead_ms)

@@ -23,11 +23,12 @@ impl SharedMap {
     /// Works out the write of an increment.
     pub(super) fn plan_addition(
         &self,
+        env: &Env,
         stamp: Stamp,
         key: &Key,
         (by, ttl): (i64, Option<Duration>),
     ) -> Result<Addition, CommandError> {
-        let lag = self.expiry_clock.lag_ms();
+        let lag = self.expiry_clock.lag_ms(env, &self.map);
         let lifetime = ttl.map(|ttl| millis(ttl).saturating_add(lag));
         let planned = self
             .map
@@ -50,7 +51,7 @@ impl SharedMap {
             clocks.check_ttl(env, members, effects, ttl)?;
         }
         let next = self.next_stamp(env, effects, Stamping::Increment);
-        let addition = self.plan_addition(next, key, (by, ttl))?;
+        let addition = self.plan_addition(env, next, key, (by, ttl))?;
         let write = LocalWrite {
             key,
             put: addition.put(),

@@ -195,8 +195,14 @@ impl SharedMap {
 
     /// The time at which a TTL would begin now.
     pub(crate) fn ttl_start(&self, env: &Env) -> UnixTime {
-        let lag = Duration::from_millis(self.expiry_clock.lag_ms());
+        let lag = Duration::from_millis(self.expiry_clock.lag_ms(env, &self.map));
         self.expiry_time(env, env.now).saturating_add(lag)
+    }
+
+    /// How long the time by which reads decide expiry will still stand still.
+    #[cfg(feature = "unstable")]
+    pub(crate) fn expiry_stall(&self, env: &Env) -> Duration {
+        Duration::from_millis(self.expiry_clock.stall_ms(env, &self.map))
     }
 
     /// The time by which reads decide expiry at `now`.

@@ -26,6 +26,9 @@ pub(crate) struct ExpiryClock {
     offset_ms: i64,
     /// By how much a TTL begins later than this clock's time, while it is unknown which is right.
     lag_ms: u64,
+    /// Whether the clock stalls for any step back within the allowed skew. Two nodes follow the
+    /// earlier of their clocks, but what has expired by a majority's must not reappear.
+    has_lost_majority: bool,
     /// Whether the wall clock or a peer's clock has been read since the last tick.
     is_stale: bool,
     /// The expiry for which the timer is set.
@@ -42,13 +45,24 @@ impl ExpiryClock {
         let wall = env.clock.wall(now).as_millis();
         let now = wall.saturating_add_signed(self.offset_ms);
         let last = map.time().as_millis();
-        let is_stalled = now < last && last.saturating_sub(now) <= MAX_STALL_MS;
+        let is_stalled = now < last && self.may_stall(env, last.saturating_sub(now));
         UnixTime::from_millis(if is_stalled { last } else { now })
     }
 
+    fn may_stall(&self, env: &Env, step_ms: u64) -> bool {
+        step_ms <= MAX_STALL_MS || (self.has_lost_majority && is_within_skew(env, step_ms))
+    }
+
     /// The milliseconds from this clock's time to the start of a TTL.
-    pub(crate) const fn lag_ms(&self) -> u64 {
-        self.lag_ms
+    pub(crate) fn lag_ms(&self, env: &Env, map: &Map) -> u64 {
+        self.lag_ms.saturating_sub(self.stall_ms(env, map))
+    }
+
+    /// By how much this clock is later than it would be if it could step back.
+    pub(crate) fn stall_ms(&self, env: &Env, map: &Map) -> u64 {
+        let wall = env.clock.wall(env.now).as_millis();
+        let time = self.time(env, map, env.now).as_millis();
+        time.saturating_sub(wall.saturating_add_signed(self.offset_ms))
     }
 
     pub(crate) const fn on_clock_reading(&mut self) {
@@ -81,6 +95,7 @@ impl ExpiryClock {
         } else {
             0
         };
+        self.has_lost_majority = clocks.has_lost_majority();
         self.is_stale = false;
         map.tick(self.time(env, map, env.now));
         self.awaited = map.next_expiry();
