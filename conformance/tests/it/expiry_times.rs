@@ -389,3 +389,17 @@ fn two_nodes_agree_on_a_ttl_although_only_one_has_known_a_majority() {
         assert_eq!(reads(&cluster), [false; 2], "{restarted}");
     }
 }
+
+#[test]
+fn the_leases_of_a_slow_node_reach_its_peer_while_they_change_their_clocks() {
+    let mut cluster = Cluster::of(3).form();
+    cluster.set_clock(2, -25_000);
+    cluster.pass(MINUTE);
+    cluster.leave(0);
+    for period in 0..30 {
+        let name = format!("lease/{period}");
+        put_for(&mut cluster, 2, &name, 10 * SECOND);
+        cluster.pass(5 * SECOND);
+        assert!(cluster.node(1).get(&key(&name)).is_some(), "{name}");
+    }
+}

@@ -65,21 +65,23 @@ impl SteadyOffset {
     }
 
     pub(super) fn on_median(&mut self, env: &Env, median: i64, basis: Basis) {
-        // One peer must not move the clock while the others restart.
+        let floor = self.estimate.map_or(median, |it| it.offset_ms.min(0));
+        let (since, highest) = self.lower.unwrap_or((env.now, median));
+        let highest = highest.max(median);
+        self.lower = (median < floor).then_some((since, highest));
+        // One peer must not move the clock while the others restart. Its lower medians count
+        // meanwhile, so that both nodes change their clocks at the same time.
         let is_majority = |it: Estimate| it.basis == Basis::Majority && it.is_recent(env);
         if basis == Basis::LonePeer && self.estimate.is_some_and(is_majority) {
             return;
         }
         self.has_had_majority |= basis == Basis::Majority;
-        let floor = self.estimate.map_or(median, |it| it.offset_ms.min(0));
-        let (since, highest) = self.lower.take().unwrap_or((env.now, median));
-        let highest = highest.max(median);
         let offset_ms = if median >= floor {
             median
         } else if env.now - since >= env.intervals(FALL_INTERVALS) {
+            self.lower = None;
             highest
         } else {
-            self.lower = Some((since, highest));
             floor
         };
         self.estimate = Some(Estimate {
