@@ -364,7 +364,7 @@ fn a_fast_clock_is_corrected_in_a_cluster_with_writes() {
         cluster.pass(MINUTE);
         cluster.set_clock(1, 10_000);
         for second in 0..20 {
-            cluster.put(0, "busy", &second.to_string());
+            cluster.put(0, "busy", second.to_string());
             cluster.pass(SECOND);
         }
         assert_ttl_is_exact(&mut cluster, |_| ());
