@@ -2,7 +2,7 @@
 
 use gossip_core::map::{MAX_CONFLICT_VERSIONS, Version};
 
-use super::history::{History, Operation, Set};
+use super::history::{Effect, History, Operation, Set};
 use super::oracle::{View, is_ahead, readable_text};
 use super::run::Run;
 use super::{Checked, fail};
@@ -12,6 +12,22 @@ use crate::map::Flaw;
 fn has_concurrent_pair(history: &History, among: Set) -> bool {
     let mut operations = history.iter(among);
     operations.any(|(one, it)| among & (one - 1) & !it.saw != 0)
+}
+
+/// Whether an increment follows the removal of a text among the parties. Increments carry no
+/// history, so a node that gets the text before its removal holds both, as it would after a race.
+fn has_overtaken_removal(history: &History, parties: Set) -> bool {
+    let texts = history.select(parties, |it| matches!(it.effect, Effect::Text(_)));
+    history.iter(parties).any(|(_, it)| {
+        let is_increment = matches!(
+            it.effect,
+            Effect::Count {
+                is_start_value: false,
+                ..
+            }
+        );
+        is_increment && history.removed_by(it.saw) & texts != 0
+    })
 }
 
 impl Run<'_> {
@@ -39,9 +55,10 @@ impl Run<'_> {
         // A fold is a party that no operation has made, and a full list leaves parties out.
         let is_all_named = parties.len() < MAX_CONFLICT_VERSIONS
             && (parties.iter()).all(|party| history.iter(named).any(|(_, it)| is_by(it, party)));
+        let is_race = has_concurrent_pair(history, named) || has_overtaken_removal(history, named);
         let reason = if has_expired_party {
             "one had expired before a later one was written"
-        } else if is_all_named && !has_concurrent_pair(history, named) {
+        } else if is_all_named && !is_race {
             "each writer had seen the earlier ones"
         } else {
             return Ok(());

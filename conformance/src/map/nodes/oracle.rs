@@ -63,6 +63,13 @@ pub(super) fn later(one: Expiry, other: Expiry) -> Expiry {
     Some(one?.max(other?))
 }
 
+/// Whether the TTL of a write has passed in real time, whatever the clock of its writer showed.
+fn has_outlived_ttl(operation: &Operation, now: u64) -> bool {
+    let stamp = operation.written.stamp.time().as_millis();
+    let ttl = operation.expiry.map(|it| it.saturating_sub(stamp));
+    ttl.is_some_and(|ttl| operation.clock + ttl <= now)
+}
+
 impl<'a> View<'a> {
     pub(super) fn new(history: &'a History, known: Set, now: u64) -> Self {
         let removed = history.removed_by(known);
@@ -96,8 +103,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// A share that was erased after it had expired by most clocks stays gone, also if the node
-    /// later reads by a slow one (rule M4a).
+    /// A share that was erased after it had expired by most clocks, or after its whole TTL, stays
+    /// gone, also if the node reads by a slow clock (rule M4a).
     pub(super) fn drop_erased_shares(&mut self, map: &Map, median_clock: u64) {
         for share in &mut self.shares {
             let is_erased = |(origin, write): (Origin, Write<'_>)| {
@@ -106,7 +113,10 @@ impl<'a> View<'a> {
                     .map(|ttl| write.stamp.time().as_millis().saturating_add(ttl));
                 origin == share.process && write.value.is_none() && expiry == share.expiry
             };
-            if !is_ahead(share.expiry, median_clock) && map.held().any(is_erased) {
+            let latest = self.history.iter(share.undeleted).next_back();
+            let is_outlived = latest.is_some_and(|(_, it)| has_outlived_ttl(it, self.now));
+            let has_ended = is_outlived || !is_ahead(share.expiry, median_clock);
+            if has_ended && map.held().any(is_erased) {
                 share.increments = 0;
             }
         }
@@ -155,13 +165,9 @@ impl<'a> View<'a> {
 
     /// Whether a text is gone after its whole TTL has passed, although a clock is behind its writer's.
     fn is_erased(&self, map: &Map, text: &Operation) -> bool {
-        let Some(expiry) = text.expiry else {
-            return false;
-        };
-        let ttl = expiry.saturating_sub(text.written.stamp.time().as_millis());
         let dot = (text.written.process, text.written.version);
         let mut values = map.held().filter(|(_, it)| it.value.is_some());
-        text.clock + ttl <= self.now && values.all(|(origin, it)| (origin, it.version) != dot)
+        has_outlived_ttl(text, self.now) && values.all(|(origin, it)| (origin, it.version) != dot)
     }
 
     fn latest(&self, among: Set) -> Option<(Set, &Operation)> {
@@ -198,7 +204,7 @@ impl<'a> View<'a> {
     /// The expiries that a delete ends or inherits.
     pub(super) fn expiries_to_end(&self) -> Vec<u64> {
         let mut ends: Vec<u64> = self.share_expiries().collect();
-        if !ends.is_empty() {
+        if !self.shares.is_empty() {
             ends.extend(self.ended().into_iter().rev().take(MAX_INHERITED_EXPIRIES));
         }
         ends
