@@ -114,12 +114,13 @@ impl Tally {
         let (mut combined, mut leaders, mut deleted) = (None, Vec::new(), Vec::new());
         for (origin, fold) in folds {
             let head = fold.head();
-            // A deleted fold must not revive another. Its anchor is missing too if this fold has
-            // absorbed it.
+            // A deleted fold must not revive another, unless its delete is there to show what it
+            // has seen. Its anchor is missing too if this fold has absorbed it.
             let supports = |(_, other): &(Origin, Fold<'_>)| {
                 let other_head = other.head();
                 let is_other_anchored = head.epoch >= MAX_AGE
                     || exists(&other_head)
+                    || is_delete_held(&other_head, deletes)
                     || listing(other_head.anchor).next().is_some();
                 let anchor = find(&other.receipts(), head.anchor);
                 is_other_anchored
