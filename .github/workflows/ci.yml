@@ -65,6 +65,6 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/rust
-      - run: cargo test --locked -p gossip-mio --all-features --no-fail-fast --bin gossip --test cli --test conformance
+      - run: cargo test --locked -p gossip-mio -p gossip-agent --all-features --no-fail-fast --bin gossip --test cli --test conformance
       - run: cargo test --locked -p gossip-net -p gossip-store --all-features --no-fail-fast --lib
         if: ${{ !cancelled() }}

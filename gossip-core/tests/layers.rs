@@ -30,7 +30,7 @@ const LAYERS: &[&[&str]] = &[
 const NODE_USERS: &[&str] = &["adapter", "host"];
 const NODE_INTERNALS: &[&str] = &["model", "wire", "context", "protocol"];
 
-/// The same for `gossip-mio/agent`.
+/// The same for `gossip-mio/agent/src`.
 const AGENT_LAYERS: &[&[&str]] = &[
     &["platform"],
     &["base"],
@@ -412,7 +412,7 @@ fn no_module_imports_from_a_higher_layer() {
 
 #[test]
 fn no_module_of_the_agent_imports_from_a_higher_layer() {
-    let problems = Crate::read("../gossip-mio/agent", "main").layer_violations(AGENT_LAYERS);
+    let problems = Crate::read("../gossip-mio/agent/src", "main").layer_violations(AGENT_LAYERS);
     assert!(
         problems.is_empty(),
         "{problems:#?}\nLowest first: {AGENT_LAYERS:?}"

@@ -6,7 +6,7 @@ FROM rust:1-alpine AS build
 RUN apk add --no-cache musl-dev
 WORKDIR /source
 COPY . .
-RUN cargo build --profile dist --locked -p gossip-mio --features cli --bin gossip \
+RUN cargo build --profile dist --locked -p gossip-agent \
  && mkdir -p /root-of-image/run/gossip /root-of-image/var/lib/gossip \
  && cp target/dist/gossip /root-of-image/gossip
 

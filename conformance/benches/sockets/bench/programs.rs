@@ -94,12 +94,18 @@ impl Programs {
     /// Builds the library with the agent's features, and links the node program to it. Calling
     /// `rustc` directly lets the baseline run the node program of the working tree.
     fn build(source: &Path, target: &Path, scope: Scope) -> Outcome<Self> {
+        // Up to 0.12.0, the agent is a feature of the library's package.
+        let agent = if source.join("gossip-mio/agent/Cargo.toml").exists() {
+            "--package=gossip-agent"
+        } else {
+            "--features=cli"
+        };
         output(
             cargo()
                 .current_dir(source)
                 .args(["build", "--profile=dist", "--locked", "-p", "gossip-mio"])
                 .args(DIST.map(|setting| format!("--config=profile.dist.{setting}")))
-                .args(["--features", "cli", "--lib"])
+                .args([agent, "--lib"])
                 .args((scope == Scope::NodeAndAgent).then_some("--bin=gossip"))
                 .arg("--target-dir")
                 .arg(target),

@@ -2,7 +2,7 @@
 //! Linux. `BENCHMARKING.md` describes the method. To add a row, see `rows.rs`.
 //!
 //! ```sh
-//! cargo build --release -p gossip-mio -p gossip-bench --features cli,operations --bin gossip --bin operations
+//! cargo build --release -p gossip-agent -p gossip-bench --features operations --bin gossip --bin operations
 //! target/release/operations --help
 //! ```
 

@@ -71,7 +71,6 @@ impl Target {
         let features = match self.package.as_str() {
             "gossip-core" => "--all-features",
             "gossip-net" => "--features=tls",
-            "gossip-mio" if self.test.as_deref() == Some("cli") => "--features=cli",
             _ => "--no-default-features",
         };
         let mut arguments = vec!["-p", &self.package, features];

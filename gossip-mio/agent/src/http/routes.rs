@@ -10,7 +10,7 @@ pub(crate) struct Route {
     /// The query parameters of a `GET`, or the body fields of a `POST`. Optional ones are in
     /// brackets.
     pub(crate) input: &'static [&'static str],
-    /// The name of the response's definition in `ops/schema.json`, if it has one.
+    /// The name of the response's definition in `schema.json`, if it has one.
     pub(crate) response: Option<&'static str>,
     pub(crate) summary: &'static str,
     pub(crate) body: Body,

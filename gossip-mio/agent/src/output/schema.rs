@@ -1,4 +1,4 @@
-//! Reads `ops/schema.json`, which documents the agent's events for the help and the reference.
+//! Reads `schema.json`, which documents the agent's events for the help and the reference.
 
 use serde_json::Value;
 
@@ -12,7 +12,7 @@ pub(crate) struct EventKind {
 
 /// The schemas of all responses, by name.
 pub(crate) fn definitions() -> Value {
-    let schema = serde_json::from_str::<Value>(include_str!("../../ops/schema.json"));
+    let schema = serde_json::from_str::<Value>(include_str!("../../schema.json"));
     let definitions = schema
         .ok()
         .and_then(|mut all| all.get_mut("$defs").map(Value::take));
@@ -59,7 +59,7 @@ mod tests {
             let name = &event.name;
             assert!(
                 event.description.ends_with('.'),
-                "add a \"description\" next to \"const\": \"{name}\" in ops/schema.json"
+                "add a \"description\" next to \"const\": \"{name}\" in schema.json"
             );
         }
     }

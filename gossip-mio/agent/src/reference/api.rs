@@ -56,7 +56,7 @@ fn type_of(schema: &Value, definitions: &Value) -> String {
 fn response(name: &str, definitions: &Value) -> String {
     let definition = &definitions[name];
     let description = definition["description"].as_str();
-    let description = description.unwrap_or_else(|| panic!("describe {name} in ops/schema.json"));
+    let description = description.unwrap_or_else(|| panic!("describe {name} in schema.json"));
     let mut object = definition.get("items").unwrap_or(definition);
     if object.get("properties").is_none() {
         object = &definitions[reference(object).unwrap()];

@@ -13,7 +13,7 @@ use std::{env, fs};
 use crate::help::COMMAND_GROUPS;
 
 const REGENERATE_COMMAND: &str =
-    "UPDATE_REFERENCE=1 cargo test -p gossip-mio --all-features --bin gossip reference";
+    "UPDATE_REFERENCE=1 cargo test -p gossip-agent --bin gossip reference";
 
 /// Reads a file by its path from the root of the repository.
 fn read(path: &str) -> String {
@@ -21,7 +21,7 @@ fn read(path: &str) -> String {
 }
 
 fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
 }
 
 /// Compares the generated parts of a page with `parts`, or rewrites them.

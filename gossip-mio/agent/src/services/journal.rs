@@ -510,10 +510,10 @@ mod tests {
 
         use crate::output::report::Names;
 
-        let listing = "../gossip-core/src/serde_repr/listing.jsonl";
+        let listing = "../../gossip-core/src/serde_repr/listing.jsonl";
         let listing = Path::new(env!("CARGO_MANIFEST_DIR")).join(listing);
         let listing = fs::read_to_string(listing).unwrap();
-        let schema = include_str!("../../ops/schema.json");
+        let schema = include_str!("../../schema.json");
         let mut schema: Value = serde_json::from_str(schema).unwrap();
         schema["$ref"] = "#/$defs/event".into();
         let mut compiler = boon::Compiler::new();

@@ -53,16 +53,25 @@ mod tests {
 
     use crate::Cli;
 
+    fn ops_file(name: &str) -> String {
+        std::fs::read_to_string(format!("{}/../ops/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+    }
+
     /// Parses the command lines in `ops`, which no other test runs.
     #[test]
     fn ops_files_use_valid_options() {
-        let unit = include_str!("../../ops/gossip.service").lines();
-        let unit = unit.filter_map(|line| line.strip_prefix("Exec")?.split_once('='));
+        let unit = ops_file("gossip.service");
+        let unit = unit
+            .lines()
+            .filter_map(|line| line.strip_prefix("Exec")?.split_once('='));
         let mut lines: Vec<Vec<&str>> = unit
             .map(|(_, command)| command.split(' ').collect())
             .collect();
-        let pod = include_str!("../../ops/kubernetes.yaml").lines();
-        let arguments = pod.skip_while(|line| line.trim() != "args:").skip(1);
+        let pod = ops_file("kubernetes.yaml");
+        let arguments = pod
+            .lines()
+            .skip_while(|line| line.trim() != "args:")
+            .skip(1);
         let arguments = arguments.take_while(|line| line.trim() != "env:");
         let arguments = arguments.filter_map(|line| line.trim().strip_prefix("- "));
         let address = "--bind=10.0.0.1:7946";

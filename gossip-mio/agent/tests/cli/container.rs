@@ -8,7 +8,7 @@ use conformance::testkit::in_namespace;
 use crate::agent::{Agent, cluster, gossip};
 use crate::http::ask;
 
-const MANIFEST: &str = include_str!("../../ops/kubernetes.yaml");
+const MANIFEST: &str = include_str!("../../../ops/kubernetes.yaml");
 
 /// The manifest's argument that starts with `flag`.
 fn argument(flag: &str) -> &'static str {
@@ -21,7 +21,7 @@ fn argument(flag: &str) -> &'static str {
 /// A page of the operations manual.
 fn page(name: &str) -> String {
     let root = env!("CARGO_MANIFEST_DIR");
-    fs::read_to_string(format!("{root}/../docs/operations/{name}")).unwrap()
+    fs::read_to_string(format!("{root}/../../docs/operations/{name}")).unwrap()
 }
 
 /// The manual's section on Docker.
@@ -79,8 +79,8 @@ fn the_shipped_deployments_override_no_default_for_safety() {
         docker.as_str(),
         file.split_once("```").unwrap().0,
         MANIFEST,
-        include_str!("../../ops/Dockerfile"),
-        include_str!("../../ops/gossip.service"),
+        include_str!("../../../ops/Dockerfile"),
+        include_str!("../../../ops/gossip.service"),
     ] {
         let shipped = shipped.to_lowercase().replace('-', "_");
         for setting in [

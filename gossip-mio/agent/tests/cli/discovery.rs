@@ -143,7 +143,7 @@ impl Drop for Prometheus {
 
 /// The manual's configuration, with this test's agent and token, and shorter intervals.
 fn documented_config(agent: SocketAddr, token: &str) -> String {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations/monitoring.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operations/monitoring.md");
     let page = fs::read_to_string(page).unwrap();
     let (_, rest) = page.split_once("```yaml\n").unwrap();
     let (config, _) = rest.split_once("```").unwrap();

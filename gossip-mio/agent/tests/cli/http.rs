@@ -351,9 +351,9 @@ fn alerts_and_the_dashboard_use_only_existing_metrics() {
         .filter_map(|line| line.split(' ').next())
         .collect();
     for file in [
-        include_str!("../../ops/alerts.yml"),
-        include_str!("../../ops/alerts_test.yml"),
-        include_str!("../../ops/dashboard.json"),
+        include_str!("../../../ops/alerts.yml"),
+        include_str!("../../../ops/alerts_test.yml"),
+        include_str!("../../../ops/dashboard.json"),
     ] {
         let words = file.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
         let asked: Vec<_> = words.filter(|word| word.starts_with("gossip_")).collect();
@@ -364,6 +364,6 @@ fn alerts_and_the_dashboard_use_only_existing_metrics() {
             assert!(exposed.contains(&name), "{name} is not exposed");
         }
     }
-    let dashboard = include_str!("../../ops/dashboard.json");
+    let dashboard = include_str!("../../../ops/dashboard.json");
     serde_json::from_str::<Value>(dashboard).unwrap();
 }

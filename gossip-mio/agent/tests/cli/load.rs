@@ -30,10 +30,10 @@ fn the_event_loop_keeps_up_under_api_load() {
     ask_and_attack(320);
 }
 
-/// `cargo test -p gossip-mio --all-features --test cli -- --ignored --nocapture ten_thousand`
+/// `cargo test -p gossip-agent --test cli -- --ignored --nocapture ten_thousand`
 /// prints the measurements.
 #[test]
-#[ignore = "minutes: cargo test -p gossip-mio --all-features --test cli ten_thousand -- --ignored"]
+#[ignore = "minutes: cargo test -p gossip-agent --test cli ten_thousand -- --ignored"]
 fn the_event_loop_keeps_up_under_ten_thousand_requests() {
     ask_and_attack(10_000);
 }

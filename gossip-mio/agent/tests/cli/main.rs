@@ -1,5 +1,4 @@
 //! End-to-end tests of the `gossip` binary: its exit codes and its output.
-#![cfg(feature = "cli")]
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,

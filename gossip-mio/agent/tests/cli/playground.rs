@@ -9,7 +9,7 @@ use crate::browser::Browser;
 
 /// Opens the page from a `file://` URL, as a reader may do.
 fn open() -> Browser {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/playground");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/playground");
     let folder = folder.canonicalize().unwrap();
     let is_built = folder.join("module.js").exists();
     assert!(is_built, "run conformance/playground/build first");

@@ -12,9 +12,9 @@ use std::process::Command;
 use crate::agent::{Agent, LIMIT, cluster};
 use crate::harness::{GOSSIP, until};
 
-const UNIT: &str = include_str!("../../ops/gossip.service");
-const DROP_IN: &str = include_str!("../../ops/handlers.conf");
-const POLKIT: &str = include_str!("../../ops/gossip-reload.rules");
+const UNIT: &str = include_str!("../../../ops/gossip.service");
+const DROP_IN: &str = include_str!("../../../ops/handlers.conf");
+const POLKIT: &str = include_str!("../../../ops/gossip-reload.rules");
 const POOL: &str = "Maintaining a pool";
 const MAP: &str = "Following the map";
 const APP_GROUP: u32 = 61235;
@@ -23,7 +23,7 @@ const APP_GROUP: u32 = 61235;
 pub(crate) fn recipe(heading: &str, language: &str) -> Vec<String> {
     let page = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../docs/operations/handlers.md"
+        "/../../docs/operations/handlers.md"
     );
     let page = fs::read_to_string(page).unwrap();
     let section = page

@@ -301,7 +301,7 @@ fn concurrent_rotations_leave_every_member_with_every_key_in_use() {
 fn the_manuals_steps_rotate_a_read_only_key_file() {
     let page = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../docs/operations/security.md"
+        "/../../docs/operations/security.md"
     );
     let page = fs::read_to_string(page).unwrap();
     let section = page

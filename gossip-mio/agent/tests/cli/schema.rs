@@ -1,4 +1,4 @@
-//! The agent's responses match `ops/schema.json`, which API clients rely on.
+//! The agent's responses match `schema.json`, which API clients rely on.
 
 use std::fs;
 
@@ -9,7 +9,7 @@ use crate::http::{ask, readable};
 
 /// Validates a response against a definition in the schema.
 pub(crate) fn check(definition: &str, answer: &Value) {
-    let mut schema: Value = serde_json::from_str(include_str!("../../ops/schema.json")).unwrap();
+    let mut schema: Value = serde_json::from_str(include_str!("../../schema.json")).unwrap();
     schema["$ref"] = format!("#/$defs/{definition}").into();
     let mut compiler = boon::Compiler::new();
     compiler.add_resource("urn:gossip:schema", schema).unwrap();

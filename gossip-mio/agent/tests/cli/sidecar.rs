@@ -355,7 +355,7 @@ fn the_python_example_publishes_follows_and_reconnects() {
     let a = start();
     let (reader, writer) = UnixStream::pair().unwrap();
     reader.set_read_timeout(Some(LIMIT)).unwrap();
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/sidecar.py");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/sidecar.py");
     let child = Command::new("python3")
         .args([script, socket.to_str().unwrap(), "a:1"])
         .stdout(Stdio::from(std::os::fd::OwnedFd::from(writer)))

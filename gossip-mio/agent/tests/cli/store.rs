@@ -1,7 +1,7 @@
 //! Agents that persist their state and are killed.
 //!
 //! ```sh
-//! GOSSIP_ROUNDS=300 cargo test -p gossip-mio --all-features --test cli killed_at_once -- --ignored
+//! GOSSIP_ROUNDS=300 cargo test -p gossip-agent --test cli killed_at_once -- --ignored
 //! ```
 
 use std::collections::BTreeMap;

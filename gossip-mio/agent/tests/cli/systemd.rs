@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use crate::agent::{Agent, LIMIT, cluster, gossip};
 
 const GOSSIP: &str = env!("CARGO_BIN_EXE_gossip");
-const UNIT: &str = include_str!("../../ops/gossip.service");
+const UNIT: &str = include_str!("../../../ops/gossip.service");
 
 /// The values of a setting in the unit, in order.
 fn settings(name: &str) -> impl Iterator<Item = &str> {
@@ -66,7 +66,7 @@ fn the_unit_is_valid_with_and_without_its_optional_settings() {
     let full = unit.replace("\n#LoadCredential=", "\nLoadCredential=");
     let full = full.replace("\n#SupplementaryGroups=", "\nSupplementaryGroups=");
     assert!(full.contains("\nSupplementaryGroups=gossip-tls\n"));
-    let full = full.replace("\n#Group=", "\nGroup=") + include_str!("../../ops/handlers.conf");
+    let full = full.replace("\n#Group=", "\nGroup=") + include_str!("../../../ops/handlers.conf");
     for unit in [unit, full] {
         fs::write(&path, unit).unwrap();
         analyze(&["verify", path.to_str().unwrap()]);

@@ -115,7 +115,7 @@ fn field<'a>(manifest: &'a str, name: &str) -> &'a str {
 #[test]
 #[ignore = "requires root, setpriv"]
 fn a_pod_uses_a_secret_and_a_volume_without_a_warning() {
-    let manifest = include_str!("../../ops/kubernetes.yaml");
+    let manifest = include_str!("../../../ops/kubernetes.yaml");
     let [user, group] = ["runAsUser", "fsGroup"].map(|it| field(manifest, it).parse().unwrap());
     let secret_mode = u32::from_str_radix(field(manifest, "defaultMode"), 8).unwrap();
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../.github/workflows");
+const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../.github/workflows");
 
 #[test]
 fn workflows_name_their_runner_images_and_use_actions_for_node_24() {

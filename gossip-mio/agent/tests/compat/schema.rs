@@ -1,6 +1,6 @@
 //! The JSON fields of the last release still exist, with the same types.
 //!
-//! The tests in `tests/cli` hold the agent to `ops/schema.json`. Comparing that file with the
+//! The tests in `tests/cli` hold the agent to `schema.json`. Comparing that file with the
 //! schema of a release therefore also covers the events that no test here provokes.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ use crate::release::last_release;
 
 #[test]
 fn the_schema_keeps_every_field_value_and_type() {
-    let current = Path::new(env!("CARGO_MANIFEST_DIR")).join("ops/schema.json");
+    let current = Path::new(env!("CARGO_MANIFEST_DIR")).join("schema.json");
     let current = Schema::read(&current).outline();
     let released = Schema::read(&last_release().file("schema.json")).outline();
     let lost: Vec<_> = released.facts.difference(&current.facts).collect();
@@ -25,7 +25,7 @@ fn the_schema_keeps_every_field_value_and_type() {
     }
 }
 
-/// A JSON Schema in the layout of `ops/schema.json`.
+/// A JSON Schema in the layout of `schema.json`.
 pub(crate) struct Schema(Value);
 
 /// What a consumer may rely on, by the path of a field.

@@ -9,7 +9,7 @@
 //! committed `HEAD` where a page uses a git URL. `linked::` compiles only the programs of a page.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-#[path = "../../examples/service.rs"]
+#[path = "../../../examples/service.rs"]
 mod service;
 
 use std::net::UdpSocket;
@@ -64,7 +64,7 @@ const PAGES: [Page; 6] = [
     Page {
         path: GETTING_STARTED,
         sections: &[],
-        example: Some(include_str!("../../examples/service.rs")),
+        example: Some(include_str!("../../../examples/service.rs")),
         start: Start::EmptyDirectory,
         outcomes: 9,
     },
@@ -135,7 +135,8 @@ fn main() -> ExitCode {
 }
 
 fn run(page: Page, mode: &str) -> Result<(), Failed> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = package.ancestors().nth(2).unwrap();
     let scratch = tempfile::tempdir()?;
     let mut text = fs::read_to_string(root.join(page.path))?;
     if !page.sections.is_empty() {

@@ -32,7 +32,7 @@ pub(crate) fn dead_hosts() {
     host.run("ip link set tap0 up");
     let mut agents = Vec::from([1, 2, 3].map(|n| {
         host.run(&format!("ip address add 10.9.0.{n}/24 dev tap0"));
-        let file = "../conformance/smoltcp/agents.toml";
+        let file = "../../conformance/smoltcp/agents.toml";
         let flags = format!("--config {file} --bind 10.9.0.{n}:7946 --seed 10.9.0.1:7946");
         Agent::start(&host, &format!("n{n}"), &flags)
     }));

@@ -5,7 +5,7 @@ use std::fs;
 use crate::agent::{Agent, until};
 use crate::network::{Host, Names};
 
-const MANIFEST: &str = include_str!("../../ops/kubernetes.yaml");
+const MANIFEST: &str = include_str!("../../../ops/kubernetes.yaml");
 
 const ADDRESSES: [&str; 4] = ["10.1.0.2", "10.1.1.2", "10.1.2.2", "10.1.3.2"];
 
@@ -38,7 +38,7 @@ pub(crate) fn compose() {
         (ADDRESSES[2], "node-3"),
     ]);
     let root = env!("CARGO_MANIFEST_DIR");
-    let page = fs::read_to_string(format!("{root}/../docs/operations/deployment.md")).unwrap();
+    let page = fs::read_to_string(format!("{root}/../../docs/operations/deployment.md")).unwrap();
     let (_, command) = page.split_once("command: >\n    agent").unwrap();
     let (flags, _) = command.split_once("\n\n").unwrap();
     let start = |n: usize| {

@@ -27,7 +27,10 @@ fn expect(agent: &Agent, command: &str, code: i32, text: &str) {
 
 /// The commands of the page's key rotation.
 fn documented_steps() -> Vec<String> {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations/network.md");
+    let page = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../docs/operations/network.md"
+    );
     let page = fs::read_to_string(page).unwrap();
     let (_, section) = page.split_once("## Rotate a key").unwrap();
     let rows = section

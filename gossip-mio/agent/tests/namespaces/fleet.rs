@@ -1,6 +1,6 @@
 //! Pods on slow links that are killed for good and replaced under fresh names, without an operator.
 //!
-//! `GOSSIP_KILLS=200 cargo test -p gossip-mio --all-features --test namespaces fleet`
+//! `GOSSIP_KILLS=200 cargo test -p gossip-agent --test namespaces fleet`
 
 use std::collections::{BTreeMap, VecDeque};
 use std::env;

@@ -1,7 +1,7 @@
 //! Real agents in Linux network namespaces: NAT, several interfaces, IPv6, firewalls that drop UDP,
 //! the Kubernetes manifest, and the manual's procedures and a fleet of pods on slow links.
 //!
-//! `cargo test -p gossip-mio --all-features --test namespaces`
+//! `cargo test -p gossip-agent --test namespaces`
 //!
 //! Each test runs this executable again as the first process of new user, mount, network and PID
 //! namespaces. When it exits, the kernel removes every agent, link and mount that it created. A

@@ -12,7 +12,10 @@ use serde_json::Value;
 use crate::agent::{Agent, GOSSIP, until_within};
 use crate::network::Host;
 
-const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations/nodes.md");
+const MANUAL: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../docs/operations/nodes.md"
+);
 
 /// The commands of the manual.
 const LEAVE: &str = "leave --timeout 2m";

@@ -66,7 +66,7 @@ fn assert_kill_is_refused([a, b, c]: &mut [Agent; 3]) {
 /// The observers' host drops all that the rules in the manual do not accept.
 pub(crate) fn documented_firewall() {
     let root = env!("CARGO_MANIFEST_DIR");
-    let page = fs::read_to_string(format!("{root}/../docs/operations/network.md")).unwrap();
+    let page = fs::read_to_string(format!("{root}/../../docs/operations/network.md")).unwrap();
     let (_, section) = page.split_once("## Firewall rules").unwrap();
     let rules = section.split("```").nth(1).unwrap().lines().skip(1);
     let hosts = two_hosts();

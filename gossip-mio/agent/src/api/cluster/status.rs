@@ -1,4 +1,4 @@
-//! The response of `/v1/status`. `ops/schema.json` describes each field.
+//! The response of `/v1/status`. `schema.json` describes each field.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -301,8 +301,8 @@ mod tests {
             std::fs::read_to_string(format!("{}/{path}", env!("CARGO_MANIFEST_DIR"))).unwrap()
         };
         let (page, alerts) = (
-            read("../docs/operations/monitoring.md"),
-            read("ops/alerts.yml"),
+            read("../../docs/operations/monitoring.md"),
+            read("../ops/alerts.yml"),
         );
         let probe = crate::output::schema::definitions()["probe"].to_string();
         for Condition { name, .. } in Condition::ALL {

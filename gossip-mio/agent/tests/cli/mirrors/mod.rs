@@ -329,7 +329,11 @@ impl World {
 #[ignore = "long"]
 fn mirrors_on_watches_equal_their_node_after_every_fault() {
     let mut world = World::start(1, &published::rules());
-    world.python("examples/mirror.py", "/v1/watch_map?prefix=config/", "http");
+    world.python(
+        "../examples/mirror.py",
+        "/v1/watch_map?prefix=config/",
+        "http",
+    );
     let (file, socket) = (world.path("cli"), world.path("socket"));
     let cli = gossip(&[
         "mirror",
