@@ -292,8 +292,8 @@ impl Schedule<'_> {
             overdue_subtotals: usize::MAX,
             minority_subtotals: usize::MAX,
             epoch: Duration::from_millis(EPOCH_MS),
-            kept_receipts: 0,
-            max_epoch_receipts: usize::MAX,
+            kept_summands: 0,
+            max_epoch_summands: usize::MAX,
         };
         let mut running: BTreeSet<Origin> = world.replicas.iter().map(Replica::id).collect();
         running.extend(self.away.iter().flat_map(|it| &it.processes));

@@ -148,8 +148,8 @@ impl Schedule<'_> {
             overdue_subtotals: usize::MAX,
             minority_subtotals: usize::MAX,
             epoch: Duration::from_millis(EPOCH_MS),
-            kept_receipts: 0,
-            max_epoch_receipts: usize::MAX,
+            kept_summands: 0,
+            max_epoch_summands: usize::MAX,
         };
         let world = &mut *self.world;
         let running: Vec<Origin> = world.replicas.iter().map(Replica::id).collect();
@@ -335,7 +335,7 @@ impl Schedule<'_> {
             let world = &mut *self.world;
             world.replicas[at].forget(world.time, |it| it.id == gone.id, limits, &mut world.truth);
         }
-        // Enough epochs absorb the receipts.
+        // Enough epochs absorb the summands.
         for _ in 0..self.world.rng.random_range(0..10) {
             self.epoch += 1;
             self.fold();

@@ -267,7 +267,7 @@ fn an_export_with_a_receipt_for_a_fold_has_seen_all_of_it() {
     let mut cluster = Cluster::of(2).spare(1).disks(Durability::Synced).form();
     deploy(&mut cluster, 1, Some(MONTH));
     cluster.until(5 * MINUTE, |it| has_fold(it, 0));
-    // Release 0.12.0 exports the receipts of the held writes, but not those that a fold lists.
+    // Release 0.12.0 exports the receipts of the held writes, but none for the summands of a fold.
     let node = cluster.node(0);
     let exported = node.counter_receipts(&key("hits"));
     let mut held = node.map().held().filter(|(_, write)| write.is_fold());

@@ -86,7 +86,7 @@ fn a_counter_stops_growing_with_restarts_and_folds_emit_no_event() {
         assert_eq!(fleet.cluster.count_events(is_change), 0);
         sizes.push(fleet.cluster.node(0).map().bytes());
     }
-    // Eighty subtotals take 1,800 bytes, and their receipts 900.
+    // Eighty subtotals take 1,800 bytes, and their summands 900.
     assert!(sizes.iter().all(|size| *size < 400), "{sizes:?}");
     fleet.assert_exact();
 }
@@ -100,7 +100,7 @@ fn a_removed_writer_that_returns_continues_from_its_folded_subtotal() {
     fleet.deploy(&[1], 10);
     fleet.cluster.pass(SETTLING);
     let writer = fleet.cluster.node(3).map().own();
-    assert!((fleet.cluster.node(0).map().receipt(b"hits", writer)).is_some());
+    assert!((fleet.cluster.node(0).map().summand(b"hits", writer)).is_some());
     fleet.assert_exact();
     fleet.add(3);
     fleet.assert_exact();
@@ -115,7 +115,7 @@ fn a_subtotal_from_a_stale_store_counts_once_after_many_epochs() {
     fleet.add(3);
     fleet.cluster.crash(3);
     fleet.deploy(&[1], 120);
-    assert!((fleet.cluster.node(0).map().receipt(b"hits", writer)).is_some());
+    assert!((fleet.cluster.node(0).map().summand(b"hits", writer)).is_some());
     fleet.cluster.start(3);
     fleet.deploy(&[3], 10);
     fleet.cluster.pass(SETTLING);

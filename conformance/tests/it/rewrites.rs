@@ -145,8 +145,8 @@ fn fold(map: &mut Map) {
         overdue_subtotals: usize::MAX,
         minority_subtotals: usize::MAX,
         epoch: Duration::from_millis(1),
-        kept_receipts: 0,
-        max_epoch_receipts: usize::MAX,
+        kept_summands: 0,
+        max_epoch_summands: usize::MAX,
     };
     let mut pass = map.begin_folding(Stamp::at(now()), rules, |_| Writer::Lost);
     while map.fold_counters(&mut pass) {}
@@ -199,7 +199,7 @@ fn a_forked_log_below_the_prune_stamp_is_fetched_again() {
 }
 
 #[test]
-fn a_subtotal_that_continues_from_a_receipt_counts_once() {
+fn a_subtotal_that_continues_from_a_summand_counts_once() {
     let (mut peer, mut node) = (start(2), start(1));
     add(&mut peer, "count", 1000);
     // The subtotal in the closed log becomes the anchor.
@@ -210,11 +210,11 @@ fn a_subtotal_that_continues_from_a_receipt_counts_once() {
     node.on_peer_frontier(log, peer.frontier(log));
     fold(&mut peer);
     pull(&mut node, &peer);
-    assert_eq!(node.receipt(b"count", log), Some(100));
+    assert_eq!(node.summand(b"count", log), Some(100));
     add(&mut node, "count", 1);
     forget(&mut peer, log);
     (0..10).for_each(|_| fold(&mut peer));
-    assert_eq!(peer.receipt(b"count", log), None);
+    assert_eq!(peer.summand(b"count", log), None);
     converge(&mut node, &mut peer);
     assert_eq!(peer.count(b"count"), Some(1101));
 }

@@ -6,11 +6,11 @@
 //! Invariants:
 //! - While pages are in doubt, only [`Shared::repair`] writes to the file. Whichever of them are
 //!   evicted, the file is therefore one that a power loss could have left.
-//! - The *receipt*, a checksum of redb's header, is written only after a sync of that header has
+//! - The *sync checksum* of redb's header is written only after a sync of that header has
 //!   succeeded, and never for a tree that has yet to be verified. If it matches, no process that
 //!   wrote the tree has left a page of it in doubt.
-//! - A copy of the file has the receipt too, but its own writeback may have failed. An opening
-//!   therefore removes the receipt before the sync that would report this, and trusts it only for
+//! - A copy of the file has that checksum too, but its own writeback may have failed. An opening
+//!   therefore removes the checksum before the sync that would report this, and trusts it only for
 //!   pages that it cannot compare with the disk.
 
 use std::collections::BTreeSet;
@@ -26,9 +26,9 @@ use crate::size::{PAGE_SIZE, REGION_HEADER_PAGES, to_u64, to_usize};
 /// redb's header begins with this.
 const HEADER_MAGIC: &[u8] = b"redb";
 
-/// The receipt covers the bytes before it. redb uses only the first 320 bytes of their page.
-pub(crate) const RECEIPT_OFFSET: u64 = 512;
-pub(crate) const RECEIPT_SIZE: u64 = 4;
+/// The checksum covers the bytes before it. redb uses only the first 320 bytes of their page.
+pub(crate) const SYNC_CHECKSUM_OFFSET: u64 = 512;
+pub(crate) const SYNC_CHECKSUM_SIZE: u64 = 4;
 
 /// The pages that are compared with the disk at once.
 const COMPARED_PAGES: u64 = 256;
@@ -125,25 +125,25 @@ impl Shared {
         if len < PAGE_SIZE {
             return Ok(());
         }
-        // One read, so that no eviction comes between the header and its receipt.
+        // One read, so that no eviction comes between the header and its sync checksum.
         let page = self.read_vec(0, PAGE_SIZE)?;
-        let (header, rest) = page.split_at(to_usize(RECEIPT_OFFSET));
+        let (header, rest) = page.split_at(to_usize(SYNC_CHECKSUM_OFFSET));
         // A foreign or damaged file stays untouched.
         if !header.starts_with(HEADER_MAGIC) {
             return Ok(());
         }
         let mut state = self.state();
-        let has_receipt = rest.starts_with(&receipt(header));
+        let has_sync_checksum = rest.starts_with(&sync_checksum(header));
         // The sync reports an error only once, and this process may end right after it.
-        if has_receipt {
-            let void = receipt(header).map(|byte| !byte);
-            self.inner.write(RECEIPT_OFFSET, &void)?;
+        if has_sync_checksum {
+            let void = sync_checksum(header).map(|byte| !byte);
+            self.inner.write(SYNC_CHECKSUM_OFFSET, &void)?;
         }
         // This takes a writeback error that no process has seen yet. Its pages are merely in doubt.
         if let Err(error) = self.inner.sync_data() {
             state.sync_error = Some(error.to_string());
-        } else if has_receipt && self.pages_in_doubt(len, Uncompared::Durable).is_empty() {
-            self.write_receipt();
+        } else if has_sync_checksum && self.pages_in_doubt(len, Uncompared::Durable).is_empty() {
+            self.write_sync_checksum();
             return Ok(());
         }
         for page in self.pages_in_doubt(len, Uncompared::InDoubt) {
@@ -257,7 +257,7 @@ impl Shared {
         let unreadable = std::mem::take(&mut state.unreadable);
         if unreadable.is_empty() {
             if result.is_ok() && !state.is_frozen && !state.unsynced.contains(&0) {
-                self.write_receipt();
+                self.write_sync_checksum();
             }
             return result;
         }
@@ -279,16 +279,18 @@ impl Shared {
         Err(error)
     }
 
-    /// Ignores errors, because a missing receipt only costs the next opening a pass.
-    fn write_receipt(&self) {
-        let mut header = [0; to_usize(RECEIPT_OFFSET)];
+    /// Ignores errors, because a missing sync checksum only costs the next opening a pass.
+    fn write_sync_checksum(&self) {
+        let mut header = [0; to_usize(SYNC_CHECKSUM_OFFSET)];
         if self.inner.read(0, &mut header).is_ok() {
-            let _ = self.inner.write(RECEIPT_OFFSET, &receipt(&header));
+            let _ = self
+                .inner
+                .write(SYNC_CHECKSUM_OFFSET, &sync_checksum(&header));
         }
     }
 }
 
-fn receipt(header: &[u8]) -> [u8; to_usize(RECEIPT_SIZE)] {
+fn sync_checksum(header: &[u8]) -> [u8; to_usize(SYNC_CHECKSUM_SIZE)] {
     crc32c::crc32c(header).to_le_bytes()
 }
 
@@ -320,7 +322,7 @@ impl StorageBackend for Shared {
             return Err(error);
         }
         if std::mem::take(&mut state.unsynced).contains(&0) && !state.is_verifying {
-            self.write_receipt();
+            self.write_sync_checksum();
         }
         Ok(())
     }

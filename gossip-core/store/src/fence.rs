@@ -1,4 +1,4 @@
-//! Keeps redb out of the receipt and the journal.
+//! Keeps redb out of the sync checksum and the journal.
 //!
 //! They occupy bytes that redb leaves unused, but does not promise to. With a version that needs
 //! them, a commit fails before it can destroy acknowledged writes.
@@ -8,11 +8,11 @@ use std::ops::Range;
 
 use redb::{BackendError, StorageBackend};
 
-use crate::backend::{RECEIPT_OFFSET, RECEIPT_SIZE, Shared};
+use crate::backend::{SYNC_CHECKSUM_OFFSET, SYNC_CHECKSUM_SIZE, Shared};
 use crate::creation;
 use crate::size::{PAGE_SIZE, REGION_HEADER_PAGES, to_u64};
 
-const RECEIPT: Range<u64> = RECEIPT_OFFSET..RECEIPT_OFFSET + RECEIPT_SIZE;
+const SYNC_CHECKSUM: Range<u64> = SYNC_CHECKSUM_OFFSET..SYNC_CHECKSUM_OFFSET + SYNC_CHECKSUM_SIZE;
 const JOURNAL: Range<u64> = PAGE_SIZE..(1 + REGION_HEADER_PAGES) * PAGE_SIZE;
 
 /// The file as redb sees it. See the [module](self).
@@ -27,7 +27,7 @@ impl Fenced {
     fn check(&self, changed: Range<u64>) -> Result<(), BackendError> {
         // In a file without a journal, those pages belong to the tree.
         let hits_journal = overlap(&changed, &JOURNAL) && creation::has_unused_pages(&self.0)?;
-        if hits_journal || overlap(&changed, &RECEIPT) {
+        if hits_journal || overlap(&changed, &SYNC_CHECKSUM) {
             let message = "redb tried to change bytes that the store reserves: if the file is \
                            sound, build with `cargo update redb --precise 5.0.1`";
             return Err(io::Error::other(message).into());

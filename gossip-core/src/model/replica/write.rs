@@ -192,7 +192,7 @@ impl<'a> Write<'a> {
             && (self.replaces == Replaces::Context || self.context.ends_with(&FOLD_END))
     }
 
-    /// The dots in the causal context. A fold has none, because the field holds its receipts.
+    /// The dots in the causal context. A fold has none, because the field holds its summands.
     pub(super) fn replaced(&self) -> ReplacedDots<'a> {
         ReplacedDots(if self.is_fold() { &[] } else { self.context })
     }

@@ -316,8 +316,8 @@ impl Journaled {
         if self.pending.epoch.is_some() {
             self.checkpoint(std::iter::empty, None)?;
         }
-        // This only stores the receipt, which spares the next opening a pass over the file. The
-        // caller finds an error with `take_hidden_error`.
+        // This only stores the sync checksum, which spares the next opening a pass over the file.
+        // The caller finds an error with `take_hidden_error`.
         let _ = self.backend.sync_data();
         Ok(())
     }

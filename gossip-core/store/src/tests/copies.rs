@@ -1,4 +1,4 @@
-//! Copies of a store, which have its receipt although their own writeback has failed.
+//! Copies of a store, which have its sync checksum although their own writeback has failed.
 
 use redb::StorageBackend;
 

@@ -52,7 +52,7 @@ fn opening_saves_a_store_that_an_earlier_release_has_built_on_lost_pages() {
     store.close().unwrap();
     let expected = after_reboot(&disk);
     let mut bytes = disk.bytes();
-    // Such a release writes no receipt.
+    // Such a release writes no sync checksum.
     bytes[512..516].fill(0);
     for direct_io in [DirectIo::Works, DirectIo::Unsupported] {
         let disk = Disk::with(bytes[..4096].to_vec());

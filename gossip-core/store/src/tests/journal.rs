@@ -194,14 +194,14 @@ fn redb_does_not_touch_the_journal() {
     let (file, before) = (tempfile::NamedTempFile::new().unwrap(), disk.bytes());
     std::fs::write(&file, &before).unwrap();
     exercise(file.path());
-    // The receipt precedes the journal.
+    // The sync checksum precedes the journal.
     let unused = 512..AREA.end;
     assert!(std::fs::read(&file).unwrap()[unused.clone()] == before[unused]);
     assert_eq!(Store::read(&file).unwrap(), expected);
 }
 
 #[test]
-fn redb_can_change_neither_the_receipt_nor_the_journal() {
+fn redb_can_change_neither_the_sync_checksum_nor_the_journal() {
     let (disk, _) = with_frames();
     let (fenced, before) = (Fenced(disk.backend()), disk.bytes());
     let end = u64::try_from(AREA.end).unwrap();

@@ -19,14 +19,14 @@ const DOT_DATA_BYTES: usize = 15;
 const DOT_END: [u8; 2] = [0xff, 1];
 const DOT_BYTES: usize = DOT_DATA_BYTES + DOT_END.len();
 
-/// The size of each number in the head, and of each receipt's label.
+/// The size of each number in the head, and of each summand's label.
 const WORD_BYTES: usize = 7;
-/// The fields of [`Head`], and the number of receipts.
+/// The fields of [`Head`], and the number of summands.
 const HEAD_WORDS: usize = 7;
 
-/// The age, in epochs, at which a final receipt is absorbed. Ages saturate at it.
+/// The age, in epochs, at which a final summand is absorbed. Ages saturate at it.
 pub(super) const MAX_AGE: u64 = 3;
-/// The bit of a label that marks a final receipt. The two below it hold the age.
+/// The bit of a label that marks a final summand. The two below it hold the age.
 const FINAL_BIT: u64 = 4;
 
 /// The anchor of a fold that has lost its own. Such a fold always counts.
@@ -39,17 +39,17 @@ pub(super) const fn started(origin: Origin) -> u64 {
 
 /// The record of one folded subtotal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Receipt {
+pub(super) struct Summand {
     pub(super) writer: Fingerprint,
     /// Its base is unknown if the fold has no bases.
     pub(super) part: Part,
     /// Whether the writer is known to have ended, so that no later subtotal is expected.
     pub(super) is_final: bool,
-    /// The epochs since the receipt was made or became final.
+    /// The epochs since the summand was made or became final.
     pub(super) age: u64,
 }
 
-/// What a fold holds besides its total and its receipts.
+/// What a fold holds besides its total and its summands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Head {
     /// The anchor of the first fold from which this one descends.
@@ -67,8 +67,8 @@ pub(super) struct Head {
 }
 
 impl Head {
-    /// Encodes the context of a fold. The receipts must be sorted by writer.
-    pub(super) fn encode(&self, receipts: &[Receipt]) -> Vec<u8> {
+    /// Encodes the context of a fold. The summands must be sorted by writer.
+    pub(super) fn encode(&self, summands: &[Summand]) -> Vec<u8> {
         let head: [u64; HEAD_WORDS] = [
             self.family,
             self.anchor,
@@ -76,18 +76,18 @@ impl Head {
             self.epoch,
             self.epoch_began,
             self.members,
-            u64::try_from(receipts.len()).unwrap_or(0),
+            u64::try_from(summands.len()).unwrap_or(0),
         ];
-        let label = |it: &Receipt| it.writer | it.age | if it.is_final { FINAL_BIT } else { 0 };
+        let label = |it: &Summand| it.writer | it.age | if it.is_final { FINAL_BIT } else { 0 };
         let mut data = Vec::new();
-        for word in head.into_iter().chain(receipts.iter().map(label)) {
+        for word in head.into_iter().chain(summands.iter().map(label)) {
             let [bytes @ .., _] = word.to_le_bytes();
             data.extend_from_slice(&bytes);
         }
-        for receipt in receipts {
-            codec::append(&mut data, &(receipt.part.version, receipt.part.value));
+        for summand in summands {
+            codec::append(&mut data, &(summand.part.version, summand.part.value));
         }
-        for Receipt { part, .. } in receipts {
+        for Summand { part, .. } in summands {
             let distance = part
                 .base
                 .map(|base| part.version.wrapping_sub(base.version));
@@ -110,7 +110,7 @@ impl Head {
 /// An encoded fold. Missing bytes read as zero, so every replica reads a malformed one alike.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fold<'a> {
-    /// The sum of the receipts, including the absorbed ones.
+    /// The sum of the summands, including the absorbed ones.
     pub(super) total: i64,
     /// When it expires, like all of its subtotals, in Unix milliseconds.
     pub(super) expiry: Option<u64>,
@@ -168,7 +168,7 @@ impl<'a> Fold<'a> {
         }
     }
 
-    /// The number of receipts.
+    /// The number of summands.
     fn len(&self) -> usize {
         let declared = usize::try_from(self.word(HEAD_WORDS - 1)).unwrap_or(usize::MAX);
         declared.min(self.context.len().div_euclid(WORD_BYTES))
@@ -178,7 +178,7 @@ impl<'a> Fold<'a> {
         self.word(index.saturating_add(HEAD_WORDS))
     }
 
-    /// Whether there is a receipt of this writer. O(log receipts).
+    /// Whether there is a summand of this writer. O(log summands).
     pub(super) fn lists(&self, writer: Fingerprint) -> bool {
         let (mut low, mut high) = (0_usize, self.len());
         while low < high {
@@ -192,23 +192,23 @@ impl<'a> Fold<'a> {
         false
     }
 
-    /// The receipts, up to the first one that is malformed or out of order.
-    pub(super) fn receipts(&self) -> Vec<Receipt> {
+    /// The summands, up to the first one that is malformed or out of order.
+    pub(super) fn summands(&self) -> Vec<Summand> {
         let mut data = Vec::new();
         for dot in self.context.as_chunks::<DOT_BYTES>().0 {
             data.extend_from_slice(dot.get(..DOT_DATA_BYTES).unwrap_or_default());
         }
         let start = (self.len().saturating_add(HEAD_WORDS)).saturating_mul(WORD_BYTES);
         let mut rest = data.get(start..).unwrap_or_default();
-        let mut receipts: Vec<Receipt> = Vec::new();
+        let mut summands: Vec<Summand> = Vec::new();
         for label in (0..self.len()).map(|index| self.label(index)) {
             let writer = label & FINGERPRINT_MASK;
-            let is_in_order = receipts.last().is_none_or(|last| last.writer < writer);
+            let is_in_order = summands.last().is_none_or(|last| last.writer < writer);
             let Some(((version, value), after)) = codec::take(rest).filter(|_| is_in_order) else {
                 break;
             };
             rest = after;
-            receipts.push(Receipt {
+            summands.push(Summand {
                 writer,
                 part: Part {
                     version,
@@ -220,9 +220,9 @@ impl<'a> Fold<'a> {
             });
         }
         if self.bases_word().is_none() {
-            return receipts;
+            return summands;
         }
-        for Receipt { part, .. } in &mut receipts {
+        for Summand { part, .. } in &mut summands {
             let Some(((distance, gross), after)) = codec::take::<(u64, i64)>(rest) else {
                 break;
             };
@@ -230,7 +230,7 @@ impl<'a> Fold<'a> {
             let version = part.version.wrapping_sub(distance);
             part.base = (distance > 0).then_some(Progress { version, gross });
         }
-        receipts
+        summands
     }
 }
 
@@ -254,18 +254,18 @@ mod tests {
         fn a_fold_is_decoded_as_it_was_and_covers_no_write(
             parts in prop::collection::btree_map(1..1_u64 << 52, any::<(u64, i64, bool)>(), 0..40),
         ) {
-            let receipts: Vec<_> = (parts.into_iter())
+            let summands: Vec<_> = (parts.into_iter())
                 .map(|(writer, (version, value, is_final))| {
                     let base = (version % 3 > 0).then_some(Progress { version: version / 2, gross: !value });
                     let part = Part { version, value, base };
-                    Receipt { writer: writer << 4, part, is_final, age: version % 4 }
+                    Summand { writer: writer << 4, part, is_final, age: version % 4 }
                 })
                 .collect();
             let head = Head { family: 8, anchor: 16, anchor_base: Some(7), newest: 3, epoch: 4, epoch_began: 5, members: 6 };
-            let context = head.encode(&receipts);
+            let context = head.encode(&summands);
             let fold = Fold { total: 0, expiry: None, writer: 0, version: 1, context: &context };
-            prop_assert_eq!((fold.head(), &fold.receipts()), (head, &receipts));
-            prop_assert!(receipts.iter().all(|it| fold.lists(it.writer) && !fold.lists(it.writer | 8)));
+            prop_assert_eq!((fold.head(), &fold.summands()), (head, &summands));
+            prop_assert!(summands.iter().all(|it| fold.lists(it.writer) && !fold.lists(it.writer | 8)));
             // A short context would be copied into the write that replaces the fold.
             let dots: Vec<_> = CausalContext(&context).into_iter().collect();
             prop_assert!(dots.len() > MAX_CONTEXT_DOTS);
@@ -274,10 +274,10 @@ mod tests {
         }
 
         #[test]
-        fn a_malformed_fold_has_sorted_receipts_within_its_size(context: Vec<u8>) {
-            let receipts = Fold { total: 0, expiry: None, writer: 0, version: 1, context: &context }.receipts();
-            prop_assert!(receipts.is_sorted_by(|a, b| a.writer < b.writer));
-            prop_assert!(receipts.len() * WORD_BYTES <= context.len());
+        fn a_malformed_fold_has_sorted_summands_within_its_size(context: Vec<u8>) {
+            let summands = Fold { total: 0, expiry: None, writer: 0, version: 1, context: &context }.summands();
+            prop_assert!(summands.is_sorted_by(|a, b| a.writer < b.writer));
+            prop_assert!(summands.len() * WORD_BYTES <= context.len());
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Counters: increments, deletes (rule M29), and the folding of the subtotals of departed writers
 //! (rules M26 to M26e).
 //!
-//! A **fold** is one write that stands for many subtotals. It has a **receipt** for each recent
+//! A **fold** is one write that stands for many subtotals. It has a **summand** for each recent
 //! one, so that two folds of the same subtotal count it once, and a later subtotal of the same
-//! writer counts instead of it. Old receipts are absorbed: only their sum remains.
+//! writer counts instead of it. Old summands are absorbed: only their sum remains.
 //!
 //! A fold leaves one subtotal in place, its **anchor**, which a concurrent delete removes. Only what
 //! that delete has not seen then counts, so folding never undoes a delete.

@@ -10,7 +10,7 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::fold::{Fold, Head, MAX_AGE, NO_ANCHOR, Receipt, started};
+use super::fold::{Fold, Head, MAX_AGE, NO_ANCHOR, Summand, started};
 use super::marks::{Part, Remainder};
 use super::tally::Tally;
 use super::writer::{Fingerprint, fingerprint, mix};
@@ -26,11 +26,11 @@ use crate::model::replica::storage::apply_order::Applied;
 use crate::model::replica::storage::slab::WriteSlot;
 use crate::model::replica::write::{Replaces, Write};
 
-/// The maximum number of receipts in a fold, which keeps it below the size limit of a write.
-const MAX_RECEIPTS: usize = 32_768;
+/// The maximum number of summands in a fold, which keeps it below the size limit of a write.
+const MAX_SUMMANDS: usize = 32_768;
 
-/// A fold is rewritten for no fewer subtotals than its receipts divided by this.
-const RECEIPTS_PER_NEW_SUBTOTAL: usize = 16;
+/// A fold is rewritten for no fewer subtotals than its summands divided by this.
+const SUMMANDS_PER_NEW_SUBTOTAL: usize = 16;
 
 /// What a node knows about the writer of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,10 +86,10 @@ pub struct FoldRules {
     pub minority_subtotals: usize,
     /// The minimum length of an epoch.
     pub epoch: Duration,
-    /// No epoch ends while a fold has at most this many final receipts.
-    pub kept_receipts: usize,
-    /// An epoch ends early once it has more than this many final receipts.
-    pub max_epoch_receipts: usize,
+    /// No epoch ends while a fold has at most this many final summands.
+    pub kept_summands: usize,
+    /// An epoch ends early once it has more than this many final summands.
+    pub max_epoch_summands: usize,
 }
 
 impl FoldRules {
@@ -118,7 +118,7 @@ struct Departed {
     slot: WriteSlot,
     origin: Origin,
     stamp: Stamp,
-    receipt: Receipt,
+    summand: Summand,
 }
 
 /// The change that a pass makes to one key.
@@ -144,15 +144,15 @@ impl FoldPass {
         found.map(|(kind, _)| kind)
     }
 
-    /// Makes the receipts final whose writers have ended or are forgotten (rule M22).
+    /// Makes the summands final whose writers have ended or are forgotten (rule M22).
     fn finalise(&self, tally: &mut Tally) {
-        for receipt in tally.receipts.iter_mut().filter(|it| !it.is_final) {
-            // The writer of a recent receipt may have become known during the pass.
-            let is_final = (self.writer(receipt.writer))
-                .map_or(receipt.age == MAX_AGE, |it| it == Writer::Ended);
+        for summand in tally.summands.iter_mut().filter(|it| !it.is_final) {
+            // The writer of a recent summand may have become known during the pass.
+            let is_final = (self.writer(summand.writer))
+                .map_or(summand.age == MAX_AGE, |it| it == Writer::Ended);
             if is_final {
                 // A successor may be about to deliver a later subtotal from its store.
-                (receipt.is_final, receipt.age) = (true, 0);
+                (summand.is_final, summand.age) = (true, 0);
             }
         }
     }
@@ -161,16 +161,16 @@ impl FoldPass {
     fn ends_epoch(&self, tally: &Tally) -> bool {
         let rules = &self.rules;
         let (mut finals, mut new) = (0_usize, 0_usize);
-        for receipt in &tally.receipts {
-            if receipt.is_final || self.writer(receipt.writer).is_none() {
-                // The receipt of a forgotten writer becomes final at the maximum age.
-                let is_new = receipt.age == if receipt.is_final { 0 } else { MAX_AGE };
+        for summand in &tally.summands {
+            if summand.is_final || self.writer(summand.writer).is_none() {
+                // The summand of a forgotten writer becomes final at the maximum age.
+                let is_new = summand.age == if summand.is_final { 0 } else { MAX_AGE };
                 finals = finals.saturating_add(1);
                 new = new.saturating_add(is_new.into());
             }
         }
-        new > rules.max_epoch_receipts
-            || finals > rules.kept_receipts && rules.has_passed(rules.epoch, tally.head.epoch_began)
+        new > rules.max_epoch_summands
+            || finals > rules.kept_summands && rules.has_passed(rules.epoch, tally.head.epoch_began)
     }
 
     /// Whether this node may fold a key, so that only one side of a partition does (rule M26e).
@@ -179,7 +179,7 @@ impl FoldPass {
         let has_waited =
             |it: &&Departed| rules.has_passed(rules.overdue_after, it.stamp.time().as_millis());
         // Nodes that restart together from their stores know of the others only from the map.
-        let is_stranger = |it: &&Departed| self.writer(it.receipt.writer) == Some(Writer::Unknown);
+        let is_stranger = |it: &&Departed| self.writer(it.summand.writer) == Some(Writer::Unknown);
         let strangers = departed.iter().filter(is_stranger).count();
         let before = usize::try_from(head.members).unwrap_or(usize::MAX);
         let accounted = rules.members.saturating_add(rules.left_members);
@@ -203,10 +203,10 @@ impl FoldPass {
     fn extend(&self, tally: &mut Tally, departed: &[Departed]) -> Vec<WriteSlot> {
         // A concurrent delete is most likely to have seen the oldest. A writer that still runs
         // could write its subtotal again after the delete.
-        let anchor = (departed.iter()).min_by_key(|it| (!it.receipt.is_final, it.stamp, it.origin));
+        let anchor = (departed.iter()).min_by_key(|it| (!it.summand.is_final, it.stamp, it.origin));
         if let Some(anchor) = anchor.filter(|_| tally.head.anchor == NO_ANCHOR) {
-            tally.head.anchor = anchor.receipt.writer;
-            tally.head.anchor_base = anchor.receipt.part.base.map(|it| it.version);
+            tally.head.anchor = anchor.summand.writer;
+            tally.head.anchor_base = anchor.summand.part.base.map(|it| it.version);
         }
         if tally.head.family == NO_ANCHOR {
             tally.head.family = tally.head.anchor;
@@ -215,23 +215,23 @@ impl FoldPass {
         let mut slots = Vec::new();
         for subtotal in departed {
             tally.head.newest = tally.head.newest.max(started(subtotal.origin));
-            if subtotal.receipt.writer != tally.head.anchor && tally.receipts.len() < MAX_RECEIPTS {
-                tally.add(subtotal.receipt);
+            if subtotal.summand.writer != tally.head.anchor && tally.summands.len() < MAX_SUMMANDS {
+                tally.add(subtotal.summand);
                 slots.push(subtotal.slot);
             }
         }
         slots
     }
 
-    /// Starts the next epoch, and absorbs the final receipts that are old enough.
+    /// Starts the next epoch, and absorbs the final summands that are old enough.
     fn advance(&self, tally: &mut Tally) {
         tally.head.epoch = tally.head.epoch.saturating_add(1);
         tally.head.epoch_began = self.rules.now.as_millis();
-        tally.receipts.retain_mut(|receipt| {
-            receipt.age = receipt.age.saturating_add(1).min(MAX_AGE);
-            let is_absorbed = receipt.is_final && receipt.age == MAX_AGE;
+        tally.summands.retain_mut(|summand| {
+            summand.age = summand.age.saturating_add(1).min(MAX_AGE);
+            let is_absorbed = summand.is_final && summand.age == MAX_AGE;
             if is_absorbed {
-                tally.absorbed = tally.absorbed.saturating_add(receipt.part.value.into());
+                tally.absorbed = tally.absorbed.saturating_add(summand.part.value.into());
             }
             !is_absorbed
         });
@@ -370,7 +370,7 @@ impl Map {
                 if kind == Writer::Present || has_raced_delete {
                     present = present.saturating_add(1);
                 } else if rules.has_passed(rules.settled_after, stamp.time().as_millis()) {
-                    let receipt = Receipt {
+                    let summand = Summand {
                         writer,
                         part,
                         is_final: kind == Writer::Ended,
@@ -380,7 +380,7 @@ impl Map {
                         slot,
                         origin,
                         stamp,
-                        receipt,
+                        summand,
                     });
                 }
             }
@@ -402,13 +402,13 @@ impl Map {
                 expiry,
             });
         };
-        departed.retain(|it| it.receipt.writer != tally.head.anchor);
+        departed.retain(|it| it.summand.writer != tally.head.anchor);
         // Each fold is sent to every member, so it must be worth its size.
-        let worthwhile = (tally.receipts.len().div_euclid(RECEIPTS_PER_NEW_SUBTOTAL))
+        let worthwhile = (tally.summands.len().div_euclid(SUMMANDS_PER_NEW_SUBTOTAL))
             .max(present.div_euclid(2))
             .max(rules.min_subtotals);
         let ends_epoch = pass.ends_epoch(&tally);
-        let has_capacity = tally.receipts.len() < MAX_RECEIPTS;
+        let has_capacity = tally.summands.len() < MAX_SUMMANDS;
         let is_due = ends_epoch || has_capacity && departed.len() >= worthwhile;
         let permit = expiry.map_or(rules.permit, |_| rules.expiring_permit);
         if is_due && permit == FoldPermit::All && pass.may_fold(&tally.head, &departed) {
@@ -420,11 +420,11 @@ impl Map {
                 // A clock that was ahead must not stop the epochs.
                 tally.head.epoch_began = now;
             }
-        } else if !needs_repair || tally.receipts.len() > 2 * MAX_RECEIPTS {
+        } else if !needs_repair || tally.summands.len() > 2 * MAX_SUMMANDS {
             return None;
         }
         let total = i64::try_from(tally.total()).ok()?;
-        let fold = Some((total, tally.head.encode(&tally.receipts)));
+        let fold = Some((total, tally.head.encode(&tally.summands)));
         (!replaced.is_empty()).then_some(Plan {
             replaced,
             fold,

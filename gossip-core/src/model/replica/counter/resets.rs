@@ -159,7 +159,7 @@ impl Map {
                     // Release 0.12.0 reads it as a start value.
                     replaced.push(receipt(fold.writer, fold.part()));
                 }
-                let folded = fold.receipts().into_iter();
+                let folded = fold.summands().into_iter();
                 replaced.extend(folded.map(|it| receipt(it.writer, it.part)));
             }
         }

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::fold::{Fold, Head, MAX_AGE, NO_ANCHOR, Receipt, started};
+use super::fold::{Fold, Head, MAX_AGE, NO_ANCHOR, Summand, started};
 use super::marks::{Part, Remainder};
 use super::resets::Receipts;
 use super::writer::{Fingerprint, fingerprint};
@@ -21,22 +21,22 @@ pub(super) struct Tally {
     /// The writer of the fold with the highest epoch among those that count.
     leader: Origin,
     pub(super) head: Head,
-    /// The sum of the absorbed receipts.
+    /// The sum of the absorbed summands.
     pub(super) absorbed: i128,
     /// Sorted by writer. None of these writers has a subtotal.
-    pub(super) receipts: Vec<Receipt>,
+    pub(super) summands: Vec<Summand>,
 }
 
-fn sum(receipts: &[Receipt]) -> i128 {
-    receipts.iter().map(|it| i128::from(it.part.value)).sum()
+fn sum(summands: &[Summand]) -> i128 {
+    summands.iter().map(|it| i128::from(it.part.value)).sum()
 }
 
-fn position(receipts: &[Receipt], writer: Fingerprint) -> Result<usize, usize> {
-    receipts.binary_search_by_key(&writer, |it| it.writer)
+fn position(summands: &[Summand], writer: Fingerprint) -> Result<usize, usize> {
+    summands.binary_search_by_key(&writer, |it| it.writer)
 }
 
-fn find(receipts: &[Receipt], writer: Fingerprint) -> Option<Receipt> {
-    receipts.get(position(receipts, writer).ok()?).copied()
+fn find(summands: &[Summand], writer: Fingerprint) -> Option<Summand> {
+    summands.get(position(summands, writer).ok()?).copied()
 }
 
 /// Orders the records of one writer. A later base reflects a later delete.
@@ -70,18 +70,18 @@ fn is_deleted(fold: &Fold<'_>, deletes: &Receipts) -> bool {
     deletes.remainder_of(fold.writer, fold.part()) == Remainder::Nothing
 }
 
-/// What deletes leave of a receipt.
-fn reduced(receipt: Receipt, deletes: &Receipts) -> Option<Receipt> {
-    let part = match deletes.remainder_of(receipt.writer, receipt.part) {
-        Remainder::Whole => receipt.part,
+/// What deletes leave of a summand.
+fn reduced(summand: Summand, deletes: &Receipts) -> Option<Summand> {
+    let part = match deletes.remainder_of(summand.writer, summand.part) {
+        Remainder::Whole => summand.part,
         Remainder::After(seen, value) => Part {
-            version: receipt.part.version,
+            version: summand.part.version,
             value,
             base: Some(seen),
         },
         Remainder::Nothing => return None,
     };
-    Some(Receipt { part, ..receipt })
+    Some(Summand { part, ..summand })
 }
 
 impl Tally {
@@ -90,7 +90,7 @@ impl Tally {
             leader,
             head,
             absorbed: 0,
-            receipts: Vec::new(),
+            summands: Vec::new(),
         }
     }
 
@@ -122,7 +122,7 @@ impl Tally {
                     || exists(&other_head)
                     || is_delete_held(&other_head, deletes)
                     || listing(other_head.anchor).next().is_some();
-                let anchor = find(&other.receipts(), head.anchor);
+                let anchor = find(&other.summands(), head.anchor);
                 is_other_anchored
                     && anchor.is_some_and(|it| is_whole_anchor(&head, it.part, deletes))
             };
@@ -133,30 +133,30 @@ impl Tally {
                 continue;
             }
             let tally = combined.get_or_insert_with(|| Self::new(*origin, head));
-            let receipts = fold.receipts();
+            let summands = fold.summands();
             if let Some(leader) = leaders.iter().find(|it| are_related(it, fold)) {
                 let behind = leader.head().epoch.saturating_sub(head.epoch);
-                for receipt in receipts {
-                    let age = receipt.age.saturating_add(behind);
+                for summand in summands {
+                    let age = summand.age.saturating_add(behind);
                     // The leader has the older ones, but may have absorbed them.
                     if age < MAX_AGE {
-                        tally.add(Receipt { age, ..receipt });
-                    } else if find(&tally.receipts, receipt.writer)
-                        .is_some_and(|it| it.part.version < receipt.part.version)
+                        tally.add(Summand { age, ..summand });
+                    } else if find(&tally.summands, summand.writer)
+                        .is_some_and(|it| it.part.version < summand.part.version)
                     {
-                        tally.add(Receipt { age: 0, ..receipt });
+                        tally.add(Summand { age: 0, ..summand });
                     }
                 }
                 continue;
             }
             leaders.push(*fold);
-            let absorbed = i128::from(fold.total).saturating_sub(sum(&receipts));
+            let absorbed = i128::from(fold.total).saturating_sub(sum(&summands));
             tally.absorbed = tally.absorbed.saturating_add(absorbed);
-            receipts.into_iter().for_each(|it| tally.add(it));
-            // A fold never includes its own anchor, however old the other fold's receipt is.
+            summands.into_iter().for_each(|it| tally.add(it));
+            // A fold never includes its own anchor, however old the other fold's summand is.
             for (_, other) in listing(head.anchor) {
-                if let Some(receipt) = find(&other.receipts(), head.anchor) {
-                    tally.add(Receipt { age: 0, ..receipt });
+                if let Some(summand) = find(&other.summands(), head.anchor) {
+                    tally.add(Summand { age: 0, ..summand });
                 }
             }
         }
@@ -169,16 +169,16 @@ impl Tally {
                 ..Head::default()
             };
             let tally = combined.get_or_insert_with(|| Self::new(origin, head));
-            for receipt in fold.receipts() {
-                tally.add(Receipt { age: 0, ..receipt });
+            for summand in fold.summands() {
+                tally.add(Summand { age: 0, ..summand });
             }
         }
         let mut tally = combined?;
-        tally.receipts = (tally.receipts.into_iter())
+        tally.summands = (tally.summands.into_iter())
             .filter(|it| subtotal(it.writer).is_none())
             .filter_map(|it| reduced(it, deletes))
             .collect();
-        if !is_anchored && tally.receipts.is_empty() {
+        if !is_anchored && tally.summands.is_empty() {
             return None;
         }
         let heads = || folds.iter().map(|(_, fold)| fold.head());
@@ -189,22 +189,22 @@ impl Tally {
         Some(tally)
     }
 
-    /// Adds a receipt, unless there is a more advanced one of the same writer.
-    pub(super) fn add(&mut self, receipt: Receipt) {
-        let rank = |it: &Receipt| (progress(it.part), it.is_final, it.age);
-        match position(&self.receipts, receipt.writer) {
+    /// Adds a summand, unless there is a more advanced one of the same writer.
+    pub(super) fn add(&mut self, summand: Summand) {
+        let rank = |it: &Summand| (progress(it.part), it.is_final, it.age);
+        match position(&self.summands, summand.writer) {
             Ok(at) => {
-                let older = self.receipts.get_mut(at);
-                if let Some(older) = older.filter(|it| rank(it) < rank(&receipt)) {
-                    *older = receipt;
+                let older = self.summands.get_mut(at);
+                if let Some(older) = older.filter(|it| rank(it) < rank(&summand)) {
+                    *older = summand;
                 }
             }
-            Err(at) => self.receipts.insert(at, receipt),
+            Err(at) => self.summands.insert(at, summand),
         }
     }
 
     pub(super) fn total(&self) -> i128 {
-        self.absorbed.saturating_add(sum(&self.receipts))
+        self.absorbed.saturating_add(sum(&self.summands))
     }
 }
 
@@ -236,7 +236,7 @@ impl Map {
     }
 
     /// Whether a fold, if it is the only one, counts with exactly its value: its anchor is whole, and
-    /// no subtotal supersedes a receipt, nor does a delete reduce one.
+    /// no subtotal supersedes a summand, nor does a delete reduce one.
     pub(super) fn is_intact(&self, first: WriteSlot, fold: &Fold<'_>) -> bool {
         let head = fold.head();
         let deletes = self.receipts_of(first);
@@ -255,10 +255,10 @@ impl Map {
             }
         }
         let may_be_reduced = deletes.iter().any(|it| fold.lists(it.writer));
-        let is_kept = |it: Receipt| reduced(it, &deletes) == Some(it);
+        let is_kept = |it: Summand| reduced(it, &deletes) == Some(it);
         is_anchored
             && !is_deleted(fold, &deletes)
-            && (!may_be_reduced || fold.receipts().into_iter().all(is_kept))
+            && (!may_be_reduced || fold.summands().into_iter().all(is_kept))
     }
 
     /// What `folds`, which are all those of a key with one expiry, add to its total, and the one that
@@ -287,15 +287,15 @@ impl Map {
         first.and_then(|it| self.tally(it, None)).is_some()
     }
 
-    /// The latest subtotal of a writer that a counter's folds have a receipt of, even if a later
-    /// subtotal supersedes it. `None` if it expires.
+    /// The value of a writer's latest summand in a counter's folds, even if a later subtotal
+    /// supersedes it. `None` if it expires.
     #[must_use]
-    pub fn receipt(&self, key: &[u8], origin: Origin) -> Option<i64> {
+    pub fn summand(&self, key: &[u8], origin: Origin) -> Option<i64> {
         let (part, expiry) = self.folded_part(self.first_of(key)?, origin)?;
         expiry.is_none().then_some(part.value)
     }
 
-    /// Like [`Self::receipt`], for the key whose writes start at `first`. It may expire.
+    /// Like [`Self::summand`], for the key whose writes start at `first`. It may expire.
     pub(super) fn folded_part(
         &self,
         first: WriteSlot,
@@ -304,7 +304,7 @@ impl Map {
         let writer = fingerprint(origin);
         let (part, expiry) = (self.folds_of(first))
             .filter(|fold| fold.lists(writer))
-            .filter_map(|fold| Some((find(&fold.receipts(), writer)?.part, fold.expiry)))
+            .filter_map(|fold| Some((find(&fold.summands(), writer)?.part, fold.expiry)))
             .max_by_key(|(part, _)| progress(*part))?;
         self.tally(first, expiry)?;
         Some((part, expiry))

@@ -80,7 +80,7 @@ pub(crate) struct Tail {
 #[derive(Clone, Debug)]
 pub(crate) struct Base {
     pub(crate) subtotal: i64,
-    /// Its encoded write. Neither a store nor a receipt keeps that.
+    /// Its encoded write. Neither a store nor a summand keeps that.
     pub(crate) write: Option<Box<[u8]>>,
 }
 
@@ -187,14 +187,14 @@ impl Map {
             own_writes.find_map(|(_, held)| Some((held, subtotal_of(&held.write())?)))
         });
         let is_first = KEEPS_HISTORY && previous.is_none() && subtotal_of(write).is_some();
-        let receipt = is_first.then(|| self.receipt(write.key, own)).flatten();
+        let summand = is_first.then(|| self.summand(write.key, own)).flatten();
         let Some(Some(tail)) = KEEPS_HISTORY.then(|| self.history.tails.get_mut(&own)) else {
             return;
         };
         if CHECKS_LOGS {
             tail.push(write);
         }
-        match (previous, receipt) {
+        match (previous, summand) {
             (Some((held, subtotal)), _) if held.version <= tail.confirmed => {
                 let base = Base {
                     subtotal,
@@ -331,17 +331,17 @@ impl Map {
 
     /// The part of a subtotal that peers count without its copy (rule M23b).
     pub(super) fn counted_part(&self, old: Origin, rewrite: Rewrite, write: &Write<'_>) -> i64 {
-        let (receipt, tail) = (self.receipt(write.key, old), self.tail(old));
+        let (summand, tail) = (self.summand(write.key, old), self.tail(old));
         let base = tail.and_then(|tail| Some(tail.base(write.key)?.subtotal));
         let upto = |version| subtotal_of(write).filter(|_| write.version <= version);
         let counted = match rewrite {
-            Rewrite::Forgotten if self.has_fold(write.key) => receipt.or_else(|| {
+            Rewrite::Forgotten if self.has_fold(write.key) => summand.or_else(|| {
                 let tail = tail?;
                 upto(tail.replicated).or(base).or(upto(tail.confirmed))
             }),
             Rewrite::Forgotten => None,
-            Rewrite::Forked(common) => upto(common).or(base).or(receipt),
-            Rewrite::Diverged => receipt,
+            Rewrite::Forked(common) => upto(common).or(base).or(summand),
+            Rewrite::Diverged => summand,
         };
         counted.unwrap_or(0)
     }

@@ -39,8 +39,8 @@ const EPOCHS_PER_GRACE: u32 = 8;
 /// [`FoldRules::overdue_subtotals`] is `max_tombstones` divided by this.
 const OVERDUE_DIVISOR: usize = 8;
 
-/// [`FoldRules::kept_receipts`] is `max_tombstones` divided by this.
-const KEPT_RECEIPTS_DIVISOR: usize = 16;
+/// [`FoldRules::kept_summands`] is `max_tombstones` divided by this.
+const KEPT_SUMMANDS_DIVISOR: usize = 16;
 
 /// Schedules the passes of this node.
 #[derive(Debug, Default)]
@@ -160,8 +160,8 @@ fn rules(now: UnixTime, env: &Env, members: &Members, returning: usize) -> FoldR
         overdue_subtotals: max_tombstones.div_euclid(OVERDUE_DIVISOR),
         minority_subtotals: max_tombstones,
         epoch: epoch.unwrap_or_default(),
-        kept_receipts: max_tombstones.div_euclid(KEPT_RECEIPTS_DIVISOR),
-        max_epoch_receipts: max_tombstones,
+        kept_summands: max_tombstones.div_euclid(KEPT_SUMMANDS_DIVISOR),
+        max_epoch_summands: max_tombstones,
     }
 }
 

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::fetch::{Delivery, Receipt};
+use super::fetch::{Delivery, Reception};
 use super::flow_deltas::is_cancellation;
 use super::receiving::MAX_PULL_FRONTIERS;
 use super::sending::{FlowAction, Peer, summary_of, write_hash};
@@ -403,22 +403,23 @@ impl SharedMap {
         }
         let before = self.map.latest_position();
         let from = (peer, delivery);
-        let receipt = (self.receiving).on_chunk(env, members, effects, &mut self.map, from, chunk);
+        let reception =
+            (self.receiving).on_chunk(env, members, effects, &mut self.map, from, chunk);
         self.receiving.watch(effects, self.repair.timing.timeout());
         if self.map.latest_position() != before && !self.map.is_busy() {
             self.repair.batches.release_all(&mut self.map);
             self.reclaim.enforce_limit(env, &mut self.map);
         }
         self.emit_changes(effects);
-        if (receipt, delivery) == (Receipt::Unwanted, Delivery::Flow)
+        if (reception, delivery) == (Reception::Unwanted, Delivery::Flow)
             && let Some((ChunkHead { session, .. }, _)) = codec::take(chunk)
         {
             let to = peer.receiver();
             effects.send(Outgoing::Map(MapOutgoing::Cancel { to, session }));
         }
-        match receipt {
-            Receipt::Accepted => FlowAction::Acknowledge,
-            Receipt::Deferred | Receipt::Unwanted => FlowAction::Nothing,
+        match reception {
+            Reception::Accepted => FlowAction::Acknowledge,
+            Reception::Deferred | Reception::Unwanted => FlowAction::Nothing,
         }
     }
 }

@@ -35,7 +35,7 @@ pub(crate) enum Delivery {
 
 /// What has become of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Receipt {
+pub(crate) enum Reception {
     /// It was used or buffered, or is a duplicate.
     Accepted,
     /// It is needed, but cannot be taken now.
