@@ -407,15 +407,6 @@ fn narrow(number: usize) -> u16 {
 mod tests {
     use super::*;
 
-    /// A newcomer learns that a member is down, and is paused before it votes. Meanwhile the only voter restarts.
-    #[test]
-    fn a_down_member_is_not_reported_up_when_its_only_voter_restarts() {
-        script(&[
-            11, 1, 53, 28, 36, 116, 151, 1, 174, 53, 212, 118, 97, 108, 117, 101, 32, 52, 32, 108,
-            215, 215, 132, 215, 208, 209, 251, 255, 174, 1, 237, 0, 0, 209, 209, 41,
-        ]);
-    }
-
     #[test]
     fn a_forged_push_reaches_the_decompressor() {
         let mut cluster = Trio::compressing();

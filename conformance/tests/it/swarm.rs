@@ -73,6 +73,13 @@ fn a_member_behind_gateways_outlives_the_tombstone_of_a_later_generation() {
     assert_saved_pass("a-member-outlives-the-tombstone");
 }
 
+/// A newcomer learns that a member is down, and is paused before it votes. Meanwhile the only voter
+/// restarts.
+#[test]
+fn a_down_member_is_not_reported_up_when_its_only_voter_restarts() {
+    assert_saved_pass("a-down-member-is-not-reported-up");
+}
+
 #[cfg(feature = "encryption")]
 #[test]
 #[ignore = "long"]
