@@ -11,14 +11,16 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::hash::Hasher;
 use core::time::Duration;
+
+use siphasher::sip::SipHasher13;
 
 use super::diagnostic::Diagnostic;
 use super::finished::{Finished, Outcome, Record, Signature};
 use super::tally::Tally;
 use crate::api::command::CommandError;
 use crate::api::event::Event;
-use crate::base::fingerprint::Fingerprint;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
 use crate::base::query_id::{AnswerToken, MAX_QUERY_TIMEOUT, TICKET_BYTES, Ticket};
@@ -89,6 +91,17 @@ impl QueryRequest<'_> {
     pub(super) fn timeout(&self) -> Duration {
         Duration::from_millis(self.left.into()).min(MAX_QUERY_TIMEOUT)
     }
+
+    /// The hash of the topic and the payload. It never leaves this node.
+    fn digest(&self) -> u32 {
+        let mut hasher = SipHasher13::new();
+        hasher.write(self.name.as_str().as_bytes());
+        // No text has this byte, so it separates the two.
+        hasher.write_u8(0xff);
+        hasher.write(self.payload);
+        let [a, b, c, d, ..] = hasher.finish().to_le_bytes();
+        u32::from_le_bytes([a, b, c, d])
+    }
 }
 
 /// Whether a request from a source may be delivered to the application.
@@ -157,12 +170,9 @@ impl Responder {
             asker: source.sender.id,
             ticket: request.ticket,
         };
-        let digest = Fingerprint::default()
-            .bytes(request.name.as_str().as_bytes())
-            .bytes(request.payload);
         let signature = Signature {
             generation: source.sender.generation,
-            digest: digest.finish(),
+            digest: request.digest(),
         };
         if let Some(handled) = self.on_known(env, source, token, signature) {
             return handled;

@@ -188,6 +188,29 @@ fn another_request_with_a_known_ticket_never_gets_its_answer() {
 }
 
 #[test]
+fn similar_requests_with_one_ticket_are_told_apart() {
+    let pairs = [
+        // These two have the same `Fingerprint`.
+        [
+            ("ratelimit/10.0.5.104/count", ""),
+            ("ratelimit/10.0.9.108/count", ""),
+        ],
+        [("who", "ami"), ("whoa", "mi")],
+    ];
+    for pair in pairs {
+        let [first, second] = pair.map(|(topic, payload)| Request {
+            topic,
+            payload,
+            ..request(1)
+        });
+        let mut server = Server::new();
+        let token = server.offer(first).unwrap();
+        server.answer(token, "me").unwrap();
+        assert_eq!(server.repeat(second), Outcome::Refused, "{pair:?}");
+    }
+}
+
+#[test]
 fn a_request_that_has_expired_in_the_socket_is_left_to_its_retransmission() {
     let mut server = Server::new();
     let waited = |millis| Request {
