@@ -223,8 +223,7 @@ pub struct MemberName {
 impl MemberName {
     #[cfg(any(test, feature = "messages", feature = "broadcast-channel"))]
     pub(crate) fn new(name: &str) -> Self {
-        let mut ends = (0..=MEMBER_NAME_BYTES).rev();
-        let kept = ends.find_map(|end| name.get(..end)).unwrap_or_default();
+        let (kept, _) = name.split_at(name.floor_char_boundary(MEMBER_NAME_BYTES));
         let mut bytes = [0; MEMBER_NAME_BYTES];
         for (to, from) in bytes.iter_mut().zip(kept.bytes()) {
             *to = from;

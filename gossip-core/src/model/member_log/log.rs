@@ -452,10 +452,7 @@ impl Log {
     fn check(&self) {
         assert!(self.is_in_order(), "{self:?}");
         let keys = keys(self.entries());
-        assert!(
-            keys.windows(2).all(|pair| pair[0].0 != pair[1].0),
-            "{self:?}"
-        );
+        assert!(keys.array_windows().all(|[a, b]| a.0 != b.0), "{self:?}");
     }
 }
 

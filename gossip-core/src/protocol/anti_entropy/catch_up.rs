@@ -489,7 +489,7 @@ mod tests {
             }
         }
         assert_eq!(times.len(), MAX_CATCH_UP_TIMEOUTS);
-        let waits: Vec<u64> = times.windows(2).map(|t| t[1] - t[0]).collect();
+        let waits: Vec<u64> = times.array_windows().map(|[a, b]| b - a).collect();
         assert!(
             waits[..TIMEOUTS_BEFORE_BACKOFF]
                 .iter()

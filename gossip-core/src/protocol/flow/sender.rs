@@ -540,13 +540,8 @@ impl Flow {
 
     /// Frees the leading acknowledged datagrams, and ends a delta that is complete.
     pub(crate) fn release(&mut self) {
-        while self
-            .sent
-            .front()
-            .is_some_and(|sent| sent.fate == Fate::Acked)
-        {
-            let bytes = self.sent.pop_front().map_or(0, |it| it.payload.body.len());
-            self.sent_bytes = self.sent_bytes.saturating_sub(bytes);
+        while let Some(sent) = self.sent.pop_front_if(|it| it.fate == Fate::Acked) {
+            self.sent_bytes = self.sent_bytes.saturating_sub(sent.payload.body.len());
         }
         let is_encoded = self.delta.is_some_and(|delta| delta.is_encoded);
         if is_encoded && self.unacked().all(|it| it.lane != Lane::Delta) {

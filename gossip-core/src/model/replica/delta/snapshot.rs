@@ -180,18 +180,14 @@ impl DeltaSnapshot {
     /// Releases the entries of all chunks but the last `unacked_bytes`.
     pub(super) fn on_acked(&mut self, unacked_bytes: usize) {
         let mut sent: usize = self.unacked.iter().map(|(_, bytes)| bytes).sum();
-        while let Some(&(position, bytes)) = self.unacked.front()
-            && bytes >= RELEASE_BYTES
-            && sent.saturating_sub(bytes) >= unacked_bytes
-        {
-            self.unacked.pop_front();
+        while let Some((position, bytes)) = self.unacked.pop_front_if(|(_, bytes)| {
+            *bytes >= RELEASE_BYTES && sent.saturating_sub(*bytes) >= unacked_bytes
+        }) {
             sent = sent.saturating_sub(bytes);
             self.released = position;
         }
-        while let Some(entry) = self.saved.first_entry()
-            && *entry.key() <= self.released
-        {
-            if let StreamEntry::Write(_, bytes) = entry.remove() {
+        for (_, entry) in self.saved.extract_if(..=self.released, |_, _| true) {
+            if let StreamEntry::Write(_, bytes) = entry {
                 debug_assert!(copied_size(&bytes) <= self.copied_bytes, "it was counted");
                 self.copied_bytes = self.copied_bytes.saturating_sub(copied_size(&bytes));
             }

@@ -225,7 +225,7 @@ mod tests {
             assert!(order.entries.len() < 200);
         }
         let backwards: Vec<_> = order.backwards().map(|(p, _)| p).collect();
-        assert!(backwards.windows(2).all(|pair| pair[0] > pair[1]));
+        assert!(backwards.is_sorted_by(|a, b| a > b));
         assert_eq!(backwards.first(), Some(&order.latest()));
     }
 }
