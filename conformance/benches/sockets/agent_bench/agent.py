@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException, HTTPResponse
 from pathlib import Path
 
+from .launch import agent_command
+
 TIMEOUT_S = 300
 
 
@@ -23,6 +25,10 @@ class UnavailableError(HTTPException):
 class Agent:
     pid: int
     socket: str
+
+    def address(self) -> str:
+        with closing(Client(self)) as client:
+            return str(json.load(client.get("/v1/status"))["address"])
 
     def memory_mib(self, field: str) -> float:
         status = Path(f"/proc/{self.pid}/status").read_text()
@@ -78,13 +84,14 @@ def running(
     """An agent that is ready."""
     with tempfile.TemporaryDirectory() as folder:
         path = f"{folder}/a.sock"
-        # Unlike a flag, the variable also suits the last release.
-        start = ["env", "GOSSIP_IN_MEMORY=true"]
-        start += [binary, "agent", "--bind=127.0.0.1:0", f"--socket={path}", *flags]
-        start += [f"--name={Path(folder).name}", f"--cluster=bench-{os.getpid()}"]
-        if seed:
-            with closing(Client(seed)) as client:
-                start.append(f"--seed={json.load(client.get('/v1/status'))['address']}")
+        start = agent_command(
+            binary,
+            name=Path(folder).name,
+            bind="127.0.0.1:0",
+            socket=path,
+            seed=seed.address() if seed else None,
+        )
+        start += [f"--cluster=bench-{os.getpid()}", *flags]
         if stored:
             start.append(f"--state={folder}/state")
         wait = [binary, "wait", "--ready", f"--timeout={TIMEOUT_S}s", f"--socket={path}"]

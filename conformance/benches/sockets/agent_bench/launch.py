@@ -1,22 +1,19 @@
-"""The command line of an agent on a host."""
+"""The command line of an agent, of the working tree or of the last release."""
 
 from pathlib import Path
 
-from .base import GOSSIP_PORT
-from .hosts import Host
 
-
-def control_socket(host: Host) -> str:
-    return f"/run/{host.name}.sock"
-
-
-def agent_command(program: str, host: Host, seed: Host, key: bytes | None) -> list[str]:
+def agent_command(
+    program: str, *, name: str, bind: str, socket: str, seed: str | None, key: bytes | None = None
+) -> list[str]:
+    """A key is written to a file beside the control socket."""
     # Unlike flags, variables also suit the last release.
     command = ["env", "GOSSIP_IN_MEMORY=true", "GOSSIP_ALLOW_PLAINTEXT=true"]
-    command += [program, "agent", "--name", host.name, "--socket", control_socket(host)]
-    command += ["--bind", f"{host.ip}:{GOSSIP_PORT}", "--seed", f"{seed.ip}:{GOSSIP_PORT}"]
+    command += [program, "agent", "--name", name, "--socket", socket, "--bind", bind]
+    if seed:
+        command += ["--seed", seed]
     if key:
-        path = Path(f"/run/{host.name}.key")
+        path = Path(socket).with_suffix(".key")
         path.touch(0o600)
         path.write_text(key.hex())
         command += ["--key-file", str(path)]

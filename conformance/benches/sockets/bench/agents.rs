@@ -2,14 +2,15 @@
 //!
 //! Each cluster has its own network namespace, so the loopback counters hold only its traffic.
 
-use std::ffi::OsStr;
-use std::process::Command;
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{env, fs, thread};
 
-use crate::Outcome;
-use crate::process::{Process, cpu_time, output, scratch_directory};
-use crate::stats::percentile;
+use gossip_bench::Outcome;
+use gossip_bench::launcher::{Launcher, Log, Network};
+use gossip_bench::namespace::Namespace;
+use gossip_bench::process::{Process, cpu_time, output};
+use gossip_bench::stats::percentile;
+
 use crate::trial::{Bench, Figures, Side, Trial};
 
 pub(crate) const AGENTS: Trial = Trial {
@@ -47,57 +48,6 @@ fn run(bench: &Bench, side: Side) -> Outcome<Figures> {
     Ok(figures)
 }
 
-/// A network namespace, which exists as long as a process is in it.
-pub(crate) struct Namespace(Process);
-
-impl Namespace {
-    pub(crate) fn new() -> Outcome<Self> {
-        let script = "ip link set lo up && echo up && exec cat";
-        let arguments = ["--user", "--map-root-user", "--net", "sh", "-c", script];
-        Process::start(Command::new("unshare").args(arguments))
-            .and_then(|holder| holder.answer().map(|_| Self(holder)))
-            .map_err(|error| {
-                format!("this row needs `unshare`, `ip` and user namespaces: {error}").into()
-            })
-    }
-
-    /// `nsenter` and the shell replace themselves, so the process id is the program's. The shell
-    /// redirects standard error, where each agent warns about having a single seed.
-    pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
-        let mut command = Command::new("nsenter");
-        command
-            .args(["--user", "--net", "--preserve-credentials", "--target"])
-            .arg(self.0.id().to_string())
-            .args(["sh", "-c", r#"exec "$0" "$@" 2>&1"#])
-            .arg(program);
-        // Both agents take settings from the environment.
-        command
-            .env_clear()
-            .envs(env::var_os("PATH").map(|path| ("PATH", path)))
-            .envs(AGENT_VARIABLES);
-        command
-    }
-
-    /// The bytes and packets that loopback has carried.
-    fn traffic(&self) -> Outcome<(f64, f64)> {
-        let devices = fs::read_to_string(format!("/proc/{}/net/dev", self.0.id()))?;
-        let line = devices
-            .lines()
-            .find_map(|line| line.trim().strip_prefix("lo:"));
-        let mut counters = line.unwrap_or_default().split_whitespace();
-        let (bytes, packets) = counters
-            .next()
-            .zip(counters.next())
-            .ok_or("no loopback device")?;
-        Ok((bytes.parse()?, packets.parse()?))
-    }
-}
-
-/// Lets an agent run without a store, and log its values. Unlike flags, these also suit the last
-/// release.
-pub(crate) const AGENT_VARIABLES: [(&str, &str); 2] =
-    [("GOSSIP_IN_MEMORY", "true"), ("GOSSIP_LOG_REDACT", "false")];
-
 struct Agents {
     is_serf: bool,
     namespace: Namespace,
@@ -112,35 +62,43 @@ pub(crate) fn address(port_offset: u16) -> String {
     format!("127.0.0.1:{}", FIRST_PORT + port_offset)
 }
 
+fn start_serf(namespace: &Namespace, number: u16) -> Outcome<Process> {
+    let mut command = namespace.command("serf");
+    command.args(["agent", "-node", &name(number.into())]);
+    command.args(["-bind", &address(2 * number)]);
+    command.args(["-rpc-addr", &address(2 * number + 1)]);
+    if number > 0 {
+        command.args(["-join", &address(0)]);
+    }
+    Process::start(&mut command)
+}
+
+fn start_gossip(bench: &Bench, side: Side, namespace: &Namespace, number: u16) -> Outcome<Process> {
+    let program = &bench.programs(side).agent;
+    let network = Network::Isolated(namespace, &address(2 * number));
+    let mut launcher = Launcher::new(program, &name(number.into()), network, Log::Read)?
+        .unredacted()
+        .flags(&["--json", "--stdin"]);
+    if side == Side::LowTraffic {
+        launcher = launcher.config("preset = 'low_traffic'")?;
+    }
+    if number > 0 {
+        launcher = launcher.flags(&["--seed", &address(0)]);
+    }
+    Ok(launcher.start()?.process)
+}
+
 impl Agents {
     fn start(bench: &Bench, side: Side) -> Outcome<Self> {
         let is_serf = side == Side::Serf;
         let namespace = Namespace::new()?;
-        let directory = scratch_directory()?;
         let mut processes = Vec::new();
         for number in 0..bench.agents {
-            let (name, bind) = (name(number.into()), address(2 * number));
-            let mut command;
-            if is_serf {
-                command = namespace.command("serf");
-                command.args(["agent", "-node", &name, "-bind", &bind]);
-                command.args(["-rpc-addr", &address(2 * number + 1)]);
+            let process = if is_serf {
+                start_serf(&namespace, number)?
             } else {
-                command = namespace.command(&bench.programs(side).agent);
-                command.args([
-                    "agent", "--name", &name, "--bind", &bind, "--json", "--stdin",
-                ]);
-                command.arg("--socket").arg(directory.join(&name));
-                if side == Side::LowTraffic {
-                    let file = directory.join(format!("{name}.toml"));
-                    fs::write(&file, "preset = 'low_traffic'")?;
-                    command.arg("--config").arg(file);
-                }
-            }
-            if number > 0 {
-                command.args([if is_serf { "-join" } else { "--seed" }, &address(0)]);
-            }
-            let process = Process::start(&mut command)?;
+                start_gossip(bench, side, &namespace, number)?
+            };
             let started = if is_serf {
                 "agent running"
             } else {

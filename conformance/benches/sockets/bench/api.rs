@@ -1,11 +1,12 @@
 //! The request rate of the control API, beside unpipelined Redis `SET`.
 
-use std::env;
 use std::path::Path;
 use std::process::Command;
 
-use crate::Outcome;
-use crate::process::{Process, scratch_directory, wait_until};
+use gossip_bench::Outcome;
+use gossip_bench::launcher::{Launcher, Log, Network};
+use gossip_bench::process::{Process, scratch_directory, wait_until};
+
 use crate::trial::{Bench, Figures, Side, Trial};
 
 pub(crate) const API: Trial = Trial {
@@ -52,29 +53,16 @@ fn redis(bench: &Bench) -> Outcome<f64> {
 }
 
 fn agent(bench: &Bench, flags: &[&str]) -> Outcome<f64> {
-    let socket = scratch_directory()?.join("socket");
-    // The agent logs every change. Reading that log here would take CPU time from it.
-    let _agent = Process::start(
-        Command::new("sh")
-            .env_clear()
-            .envs(env::var_os("PATH").map(|path| ("PATH", path)))
-            .envs(crate::agents::AGENT_VARIABLES)
-            .args(["-c", r#"exec "$0" "$@" >/dev/null"#])
-            .arg(&bench.current.agent)
-            .args([
-                "agent",
-                "--name",
-                "api",
-                "--bind",
-                "127.0.0.1:0",
-                "--cluster",
-            ])
-            .arg(format!("bench-{}", std::process::id()))
-            .args(flags)
-            .arg("--socket")
-            .arg(&socket),
-    )?;
-    request_rate(bench, "http", &socket)
+    let agent = Launcher::new(
+        &bench.current.agent,
+        "api",
+        Network::Loopback,
+        Log::Discarded,
+    )?
+    .unredacted()
+    .flags(flags)
+    .start()?;
+    request_rate(bench, "http", &agent.socket)
 }
 
 fn request_rate(bench: &Bench, protocol: &str, socket: &Path) -> Outcome<f64> {

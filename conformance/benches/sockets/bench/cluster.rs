@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 use std::process::Command;
 
+use gossip_bench::Outcome;
+use gossip_bench::process::{Process, scratch_directory, wait_until};
 use tempfile::TempDir;
 
-use crate::Outcome;
-use crate::process::{Process, scratch_directory, wait_until};
 use crate::trial::{Bench, Side};
 use crate::variant::Variant;
 

@@ -12,33 +12,26 @@ mod agents;
 mod api;
 mod api_cpu;
 mod cluster;
-#[allow(dead_code, unreachable_pub, reason = "shared with the simulator")]
-#[path = "../../../src/pipe.rs"]
-mod pipe;
-mod process;
 mod programs;
 mod redis;
 mod replication;
 mod rows;
-mod stats;
 mod table;
 mod trial;
 mod variant;
 
-use std::error::Error;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::thread;
 use std::time::Instant;
 
 use clap::{Parser, value_parser};
+use gossip_bench::{Outcome, pipe, process};
 
 use crate::programs::{Programs, Scope};
 use crate::rows::{LINES, Line, Row, Series};
 use crate::trial::{Bench, Figures, Side};
 use crate::variant::Variant;
-
-type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// Benchmark gossip beside Redis, Serf and the last release
 #[derive(Parser)]

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-use crate::Outcome;
-use crate::process::output;
+use gossip_bench::Outcome;
+use gossip_bench::process::output;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
 const NODE_SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/bench_node");

@@ -6,10 +6,10 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
 use std::time::Duration;
 
+use gossip_bench::Outcome;
+use gossip_bench::process::{Process, scratch_directory, wait_until};
 use tempfile::TempDir;
 
-use crate::Outcome;
-use crate::process::{Process, scratch_directory, wait_until};
 use crate::trial::{Bench, Side};
 use crate::variant::Variant;
 

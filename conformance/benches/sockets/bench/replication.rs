@@ -4,11 +4,12 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::Outcome;
+use gossip_bench::Outcome;
+use gossip_bench::process::{Process, cpu_time};
+use gossip_bench::stats::{highest_rate, percentile, slowest_replica};
+
 use crate::cluster::Cluster;
-use crate::process::{Process, cpu_time};
 use crate::redis::{self, Redis};
-use crate::stats::{highest_rate, percentile, slowest_replica};
 use crate::trial::{Bench, Figures, Results, Side, Trial};
 use crate::variant::Variant;
 

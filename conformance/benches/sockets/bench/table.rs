@@ -1,7 +1,8 @@
 //! Formats the results as one Markdown table per peer.
 
+use gossip_bench::stats::{number, percentile};
+
 use crate::rows::{Line, Series};
-use crate::stats::{number, percentile};
 use crate::trial::Side;
 
 const MISSING: &str = "–";

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use clap::ValueEnum;
+use gossip_bench::Outcome;
 
-use crate::Outcome;
 use crate::programs::Programs;
 use crate::variant::Variant;
 

@@ -14,7 +14,6 @@ from math import inf
 
 from .base import GOSSIP_PORT, BenchmarkError, now, run, wait_until
 from .hosts import Host, switched_hosts
-from .launch import agent_command
 
 # Serf repairs a missed join only with its state exchange, every 30 s.
 FORMATION_TIMEOUT_SECONDS = 100
@@ -36,7 +35,7 @@ class Gossip:
 
     def command(self, host: Host, seed: Host) -> list[str]:
         variables = ["GOSSIP_PROTOCOL_TRUST_REFUSALS=true"] if self.trusts_refusals else []
-        return ["env", *variables, *agent_command(self.program, host, seed, self.key), "--json"]
+        return ["env", *variables, *host.agent_command(self.program, seed, self.key), "--json"]
 
     def parse(self, line: str) -> tuple[str, bool] | None:
         """Returns the member that a log line reports, and whether it is up."""

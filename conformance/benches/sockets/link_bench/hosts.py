@@ -15,6 +15,8 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
+from agent_bench.launch import agent_command
+
 from .base import GOSSIP_PORT, now, run
 
 MTU = 1500
@@ -35,6 +37,7 @@ class Host:
         self.name = f"h{number}"
         self.namespace = f"/run/netns/{self.name}"
         self.ip = f"10.0.0.{number}"
+        self.control_socket = f"/run/{self.name}.sock"
         run(f"ip netns add {self.name}")
         run(f"ip -n {self.name} link set lo up")
         rules = "".join(f"th {end} {GOSSIP_PORT} counter accept; " for end in ("sport", "dport"))
@@ -45,6 +48,16 @@ class Host:
         run(f"ip link set eth0 netns {self.name}")
         run(f"ip -n {self.name} address add {self.ip}/24 dev eth0")
         run(f"ip -n {self.name} link set eth0 mtu {MTU} {settings} up")
+
+    def agent_command(self, program: str, seed: "Host", key: bytes | None) -> list[str]:
+        return agent_command(
+            program,
+            name=self.name,
+            bind=f"{self.ip}:{GOSSIP_PORT}",
+            socket=self.control_socket,
+            seed=f"{seed.ip}:{GOSSIP_PORT}",
+            key=key,
+        )
 
     def nft(self, command: str) -> str:
         return run(f"nsenter --net={self.namespace} nft {command}")

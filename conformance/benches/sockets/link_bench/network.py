@@ -13,7 +13,6 @@ from pathlib import Path
 
 from .base import SETUP_TIMEOUT_SECONDS, BenchmarkError, Options, now, require
 from .hosts import Host, RoutedHost, routed_hosts
-from .launch import agent_command, control_socket
 
 VALUE_BYTES = 1000
 # After this, a newcomer gets the map as a delta instead of as recent write batches.
@@ -26,10 +25,10 @@ class Agent:
 
     def __init__(self, options: Options, host: Host, seed: Host) -> None:
         self.program = options.program
-        self.path = control_socket(host)
+        self.path = host.control_socket
         log = Path(f"/run/{host.name}.log")
         command = ["nsenter", f"--net={host.namespace}"]
-        command += agent_command(options.program, host, seed, None if options.plaintext else KEY)
+        command += host.agent_command(options.program, seed, None if options.plaintext else KEY)
         command += ["--transport", options.transport, "--watch-map", "unused/", "--stdin"]
         environment = {**os.environ, "GOSSIP_PROTOCOL_MAX_MAP": "1GiB"}
         with log.open("w") as output:

@@ -1,19 +1,20 @@
 //! The interfaces of the agent: HTTP on its control socket, and the command line.
 
+use std::fs;
 use std::io::{self, BufRead, BufReader, Read, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::{env, fs};
 
+use gossip_bench::Outcome;
+use gossip_bench::launcher::{Launched, Launcher, Log, Network};
+use gossip_bench::process::{Process, output, wait_until};
 use percent_encoding::{NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde_json::{Value, json};
 
-use crate::Outcome;
 use crate::api::{Api, TTL, Write};
 use crate::case::{Case, Interface, Probe, TIMEOUT};
 use crate::embedded::MAX_MAP;
-use crate::process::{Process, output, scratch_directory, wait_until};
 use crate::shape::Shape;
 
 /// Precedes each key in a response. Generated keys and values need no escapes.
@@ -113,22 +114,10 @@ impl Agent {
         if !program.is_file() {
             return Err(format!("{} is missing; see `--agent`", program.display()).into());
         }
-        let socket = scratch_directory()?.join("socket");
-        let config = socket.with_file_name("gossip.toml");
-        fs::write(&config, format!("[protocol]\nmax_map = {MAX_MAP}\n"))?;
-        // The agent logs every change. Reading that log here would take CPU time from it.
-        let process = Process::start(
-            Command::new("sh")
-                .env_clear()
-                .envs(env::var_os("PATH").map(|path| ("PATH", path)))
-                .env("GOSSIP_IN_MEMORY", "true")
-                .args(["-c", r#"exec "$0" "$@" >/dev/null"#])
-                .arg(&program)
-                .args(["agent", "--name=agent", "--bind=127.0.0.1:0", "--socket"])
-                .arg(&socket)
-                .arg("--config")
-                .arg(config),
-        )?;
+        let Launched { process, socket } =
+            Launcher::new(&program, "agent", Network::Loopback, Log::Discarded)?
+                .config(&format!("[protocol]\nmax_map = {MAX_MAP}\n"))?
+                .start()?;
         wait_until("the agent listens", || {
             Ok(UnixStream::connect(&socket).is_ok())
         })?;

@@ -5,7 +5,8 @@ use std::hint::black_box;
 use std::ops::Bound;
 use std::time::Duration;
 
-use crate::Outcome;
+use gossip_bench::Outcome;
+
 use crate::case::Probe;
 use crate::shape::Shape;
 

@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
+use gossip_bench::Outcome;
+use gossip_bench::stats::percentile;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::Outcome;
 use crate::shape::Shape;
-use crate::stats::percentile;
 use crate::world::World;
 
 /// The limit for every wait.

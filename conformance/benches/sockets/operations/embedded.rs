@@ -5,10 +5,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Deref;
 use std::time::Duration;
 
+use gossip_bench::Outcome;
 use gossip_net::gossip_core::{self, Identity, Instant, UnixTime};
 use gossip_net::{AtomicBatch, Command, Config, Handle, Key, Node, Policy, Value};
 
-use crate::Outcome;
 use crate::api::{Api, TTL, Write};
 use crate::case::{Case, Interface, Probe, TIMEOUT};
 

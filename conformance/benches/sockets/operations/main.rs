@@ -13,31 +13,23 @@ mod embedded;
 mod map;
 mod members;
 mod messages;
-#[allow(dead_code, reason = "shared with `bench`")]
-#[path = "../bench/process.rs"]
-mod process;
 mod rows;
 mod shape;
-#[allow(dead_code, reason = "shared with `bench`")]
-#[path = "../bench/stats.rs"]
-mod stats;
 mod watches;
 mod world;
 
 use std::env;
-use std::error::Error;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::{Parser, value_parser};
+use gossip_bench::stats::number;
+use gossip_bench::{Outcome, process};
 
 use crate::case::{Case, Figure, Interface, Setup};
 use crate::rows::{ROWS, Row};
-use crate::stats::number;
-
-type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// A row is marked if its cost per unit of work grows by more than this factor.
 const MAX_GROWTH: f64 = 3.0;

@@ -5,7 +5,8 @@ use std::io::{Read, Write as _};
 use std::os::unix::net::UnixStream;
 use std::{io, thread};
 
-use crate::Outcome;
+use gossip_bench::Outcome;
+
 use crate::agent::Agent;
 use crate::api::{Api, Write};
 use crate::case::{Case, Figure, Interface, check};

@@ -6,13 +6,13 @@ use std::hint::black_box;
 use std::time::Duration;
 
 use futures_lite::Stream;
+use gossip_bench::Outcome;
+use gossip_bench::stats::percentile;
 use gossip_net::{Handle, Key, MemberFilter, Placement};
 
-use crate::Outcome;
 use crate::case::{Case, Figure, check};
 use crate::embedded::probe;
 use crate::shape::{PREFIX, nth};
-use crate::stats::percentile;
 use crate::watches::drain;
 use crate::world::{Work, World};
 

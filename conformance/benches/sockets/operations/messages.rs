@@ -4,14 +4,14 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::thread;
 
 use futures_lite::{Stream, StreamExt};
+use gossip_bench::Outcome;
+use gossip_bench::process::wait_until;
 use gossip_net::gossip_core::SecretKey;
 use gossip_net::{Blocking, Event, Placement, Value};
 
-use crate::Outcome;
 use crate::api::Api;
 use crate::case::{Case, Figure, Interface, TIMEOUT, check};
 use crate::embedded::{Running, config};
-use crate::process::wait_until;
 use crate::watches::next;
 
 const TOPIC: &str = "topic";

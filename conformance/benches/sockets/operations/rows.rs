@@ -4,13 +4,14 @@
 //! prepares a node of the case's size, and passes the operation to [`Case::time`].
 
 use futures_lite::stream;
+use gossip_bench::Outcome;
 use gossip_net::{Handle, MemberFilter};
 
 use crate::api::Write;
 use crate::case::Interface::{Async, Blocking, Cli, Http, Node};
 use crate::case::{Case, Figure, Interface};
 use crate::messages::Wire::{Encrypted, Plaintext};
-use crate::{Outcome, map, members, messages, watches};
+use crate::{map, members, messages, watches};
 
 type Workload = fn(&Case<'_>) -> Outcome<Figure>;
 

@@ -3,9 +3,9 @@
 use std::hint::black_box;
 
 use futures_lite::{Stream, StreamExt, future};
+use gossip_bench::Outcome;
 use gossip_net::{Blocking, Handle, MapCopy, MemberFilter};
 
-use crate::Outcome;
 use crate::api::Api;
 use crate::case::{Case, Figure, Interface, TIMEOUT, check};
 use crate::embedded::Running;

@@ -10,11 +10,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::{self, Duration, SystemTime};
 
+use gossip_bench::Outcome;
 use gossip_net::gossip_core::{Identity, Instant, UnixTime};
 use gossip_net::transport::{Datagrams, Transport};
 use gossip_net::{Builder, Clock, Command, EventLoop, Handle, Key, Next, Node, NodeId, Value};
 
-use crate::Outcome;
 use crate::embedded::config;
 
 pub(crate) const EPOCH_MILLIS: u64 = 1_800_000_000_000;

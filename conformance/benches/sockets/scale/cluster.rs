@@ -14,8 +14,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use crate::Outcome;
-use crate::process::Process;
+use gossip_bench::Outcome;
+use gossip_bench::process::Process;
 
 /// Events are timed in the child, so polling can be slow enough not to disturb it.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

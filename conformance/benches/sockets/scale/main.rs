@@ -8,14 +8,7 @@
 mod cluster;
 mod nodes;
 mod phases;
-#[allow(dead_code, unreachable_pub, reason = "shared with the simulator")]
-#[path = "../../../src/pipe.rs"]
-mod pipe;
-#[allow(dead_code, reason = "shared with `bench`")]
-#[path = "../bench/process.rs"]
-mod process;
 
-use std::error::Error;
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::{Command, ExitCode};
@@ -23,11 +16,10 @@ use std::time::Duration;
 use std::{env, fs, thread};
 
 use clap::{Parser, ValueEnum, value_parser};
+use gossip_bench::{Outcome, pipe, process};
 
 use crate::cluster::Cluster;
 use crate::phases::{Figures, Phase, SETTLING_TIME};
-
-type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// Where Debian installs Go libraries.
 const GOPATH: &str = "/usr/share/gocode";

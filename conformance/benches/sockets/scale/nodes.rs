@@ -6,10 +6,9 @@ use std::sync::{Arc, LazyLock};
 use std::time::Instant;
 use std::{io, thread};
 
+use gossip_bench::Outcome;
 use gossip_mio::gossip_core::Preset;
 use gossip_mio::{Config, Event, Events, Handle, Status, spawn};
-
-use crate::Outcome;
 
 static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
 static LAST_EVENT: AtomicU64 = AtomicU64::new(0);

@@ -3,8 +3,10 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use gossip_bench::Outcome;
+
+use crate::Options;
 use crate::cluster::Cluster;
-use crate::{Options, Outcome};
 
 pub(crate) type Figures = Vec<(&'static str, Vec<f64>)>;
 

@@ -1,6 +1,7 @@
 //! Child processes, which end when they are dropped or the benchmark is interrupted.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -49,12 +50,13 @@ fn end(mut child: Child) {
 }
 
 /// Ends all children and removes the scratch directory.
-pub(crate) fn clean_up() {
+pub fn clean_up() {
     resources().release();
 }
 
+/// Calls [`clean_up`] and exits when a signal would end the benchmark.
 #[cfg(unix)]
-pub(crate) fn clean_up_on_signal() -> Outcome<()> {
+pub fn clean_up_on_signal() -> Outcome<()> {
     use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 
     let mut signals = signal_hook::iterator::Signals::new([SIGHUP, SIGINT, SIGQUIT, SIGTERM])?;
@@ -70,7 +72,7 @@ pub(crate) fn clean_up_on_signal() -> Outcome<()> {
 }
 
 /// A new, empty directory that is removed when the benchmark ends.
-pub(crate) fn scratch_directory() -> Outcome<PathBuf> {
+pub fn scratch_directory() -> Outcome<PathBuf> {
     let mut resources = resources();
     let root = match resources.scratch.take() {
         Some(root) => root,
@@ -79,13 +81,23 @@ pub(crate) fn scratch_directory() -> Outcome<PathBuf> {
     Ok(TempDir::new_in(resources.scratch.insert(root))?.keep())
 }
 
-pub(crate) fn is_installed(program: &str) -> bool {
+/// A command whose environment has only `PATH`, because agents take settings from theirs.
+pub fn clean_command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    command
+        .env_clear()
+        .envs(env::var_os("PATH").map(|path| ("PATH", path)));
+    command
+}
+
+/// Whether a program is in `PATH`.
+pub fn is_installed(program: &str) -> bool {
     let path = env::var_os("PATH").unwrap_or_default();
     env::split_paths(&path).any(|directory| directory.join(program).is_file())
 }
 
 /// Runs a command to completion and returns its output.
-pub(crate) fn output(command: &mut Command) -> Outcome<String> {
+pub fn output(command: &mut Command) -> Outcome<String> {
     let output = command
         .stderr(Stdio::inherit())
         .output()
@@ -96,7 +108,8 @@ pub(crate) fn output(command: &mut Command) -> Outcome<String> {
     Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }
 
-pub(crate) fn wait_until(what: &str, mut is_done: impl FnMut() -> Outcome<bool>) -> Outcome<()> {
+/// Polls a condition until it holds or the wait times out.
+pub fn wait_until(what: &str, mut is_done: impl FnMut() -> Outcome<bool>) -> Outcome<()> {
     let began = Instant::now();
     while !is_done()? {
         if began.elapsed() > TIMEOUT {
@@ -108,7 +121,8 @@ pub(crate) fn wait_until(what: &str, mut is_done: impl FnMut() -> Outcome<bool>)
 }
 
 /// A child process with line-based input and output.
-pub(crate) struct Process {
+#[derive(Debug)]
+pub struct Process {
     id: u32,
     program: String,
     input: ChildStdin,
@@ -117,7 +131,8 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn start(command: &mut Command) -> Outcome<Self> {
+    /// Starts a command. Its standard error is that of the benchmark.
+    pub fn start(command: &mut Command) -> Outcome<Self> {
         let program = command.get_program().to_string_lossy().into_owned();
         let mut resources = resources();
         let child = command
@@ -142,16 +157,18 @@ impl Process {
         })
     }
 
-    pub(crate) fn id(&self) -> u32 {
+    /// The process id.
+    pub fn id(&self) -> u32 {
         self.id
     }
 
-    pub(crate) fn send(&self, line: &str) -> Outcome<()> {
+    /// Writes a line to its standard input.
+    pub fn send(&self, line: &str) -> Outcome<()> {
         Ok((&self.input).write_all(format!("{line}\n").as_bytes())?)
     }
 
     /// Skips output until a line matches, and returns that line and its time.
-    pub(crate) fn wait_for(
+    pub fn wait_for(
         &self,
         what: &str,
         mut matches: impl FnMut(&str) -> bool,
@@ -174,18 +191,20 @@ impl Process {
         .into())
     }
 
-    pub(crate) fn answer(&self) -> Outcome<String> {
+    /// The next line of output.
+    pub fn answer(&self) -> Outcome<String> {
         Ok(self.wait_for("it answered", |_| true)?.1)
     }
 
-    pub(crate) fn ask(&self, command: &str) -> Outcome<String> {
+    /// Sends a line, and returns the next line of output.
+    pub fn ask(&self, command: &str) -> Outcome<String> {
         self.send(command)?;
         self.answer()
     }
 
     /// User and system time of the threads that are still running. Unlike the totals in
     /// `/proc/PID/stat`, it is precise enough for an idle process.
-    pub(crate) fn cpu_time(&self) -> Outcome<Duration> {
+    pub fn cpu_time(&self) -> Outcome<Duration> {
         let mut total = Duration::ZERO;
         for thread in fs::read_dir(format!("/proc/{}/task", self.id))? {
             let times = fs::read_to_string(thread?.path().join("schedstat"))?;
@@ -194,7 +213,8 @@ impl Process {
         Ok(total)
     }
 
-    pub(crate) fn resident_bytes(&self) -> Outcome<f64> {
+    /// Its resident set size.
+    pub fn resident_bytes(&self) -> Outcome<f64> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.id))?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let kibibytes = line.and_then(|line| line.split_whitespace().next());
@@ -211,6 +231,6 @@ impl Drop for Process {
 }
 
 /// The total CPU time of these processes.
-pub(crate) fn cpu_time<'a>(processes: impl IntoIterator<Item = &'a Process>) -> Outcome<Duration> {
+pub fn cpu_time<'a>(processes: impl IntoIterator<Item = &'a Process>) -> Outcome<Duration> {
     processes.into_iter().map(Process::cpu_time).sum()
 }

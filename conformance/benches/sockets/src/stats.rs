@@ -9,7 +9,7 @@ const RATES: RangeInclusive<u32> = 1000..=8_000_000;
 const RESOLUTION: u32 = 10;
 
 /// The nearest-rank percentile.
-pub(crate) fn percentile(samples: &[f64], percent: usize) -> Option<f64> {
+pub fn percentile(samples: &[f64], percent: usize) -> Option<f64> {
     let mut sorted = samples.to_vec();
     sorted.sort_by(f64::total_cmp);
     let rank = (sorted.len() * percent).div_ceil(100);
@@ -17,7 +17,7 @@ pub(crate) fn percentile(samples: &[f64], percent: usize) -> Option<f64> {
 }
 
 /// Three significant digits, or a whole number with thousands separators.
-pub(crate) fn number(value: f64) -> String {
+pub fn number(value: f64) -> String {
     if value.is_infinite() {
         return String::from("∞");
     }
@@ -36,7 +36,7 @@ pub(crate) fn number(value: f64) -> String {
 ///
 /// Each report lists one replica's latencies in microseconds. A write that a replica has not seen
 /// is `-`, and its latency is infinite.
-pub(crate) fn slowest_replica(reports: &[String]) -> Vec<f64> {
+pub fn slowest_replica(reports: &[String]) -> Vec<f64> {
     let replicas = reports.iter().map(|report| {
         let micros = report
             .split(' ')
@@ -51,7 +51,7 @@ pub(crate) fn slowest_replica(reports: &[String]) -> Vec<f64> {
 ///
 /// Steps away from `start` until the outcome changes, then bisects. The first step is
 /// `step_percent`, and each further one doubles, up to a factor of two.
-pub(crate) fn highest_rate<E>(
+pub fn highest_rate<E>(
     start: u32,
     mut step_percent: u32,
     mut passes: impl FnMut(u32) -> Result<bool, E>,
