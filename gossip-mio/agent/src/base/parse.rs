@@ -15,7 +15,7 @@ use gossip_mio::gossip_core::{
 };
 
 use crate::base::invisible::is_easily_overlooked;
-use crate::base::{entry, variables};
+use crate::base::{entry, variables, variants};
 
 /// `IP:PORT`.
 pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
@@ -231,10 +231,8 @@ pub(super) const AGENT_EVENTS: [&str; 15] = [
 
 /// An event name, as it appears in JSON.
 pub(crate) fn event(text: &str) -> Result<String, String> {
-    let read = serde_json::from_value::<Event>(serde_json::json!({ "event": text }));
-    let error = read.map_or_else(|error| error.to_string(), |_| String::new());
-    // For a known event, serde complains about missing fields instead.
-    if AGENT_EVENTS.contains(&text) || !error.starts_with("unknown variant") {
+    let known = [variants::names::<Event>("event"), &AGENT_EVENTS].concat();
+    if known.contains(&text) {
         return Ok(text.to_owned());
     }
     if text.split(['_', '-', '.']).any(|word| word == "state") {
@@ -242,7 +240,6 @@ pub(crate) fn event(text: &str) -> Result<String, String> {
             "unknown event {text}: member state has no events, so follow it with gossip state watch; for attributes, use attribute_changed"
         ));
     }
-    let known: Vec<_> = quoted(&error).skip(1).chain(AGENT_EVENTS).collect();
     // Users may type a label from the text output, such as `down`.
     let longer = known.iter().find(|known| known.ends_with(text));
     let meant = serf_equivalent(text).or(longer.copied());
@@ -266,11 +263,6 @@ fn serf_equivalent(event: &str) -> Option<&'static str> {
         "query" => "query",
         _ => return None,
     })
-}
-
-/// The words between backticks in a serde error message.
-fn quoted(message: &str) -> impl Iterator<Item = &str> {
-    message.split('`').skip(1).step_by(2)
 }
 
 /// The word in `known` that `wrong` is probably a typo of, if any.
@@ -432,25 +424,52 @@ mod tests {
     }
 
     #[test]
-    fn every_humantime_duration_keeps_its_meaning() {
-        let units = "nanos nsec ns usec us µs millis msec ms seconds second secs sec s minutes \
-            minute min mins m hours hour hr hrs h days day d weeks week wk wks w months month M \
-            years year yr yrs y";
-        let mut accepted = 0;
-        for unit in units.split(' ') {
-            for number in [
-                "0", "7", " 007 ", "1 000", "1.5", "0.050", "1. 25", "99999999",
-            ] {
-                for tail in ["", " ", "3ms", " 1.5 h 2s"] {
-                    let text = format!("{number}{unit}{tail}");
-                    if let Ok(expected) = humantime::parse_duration(&text) {
-                        assert_eq!(duration(&text), Ok(expected), "{text}");
-                        accepted += 1;
+    fn every_released_duration_keeps_its_meaning() {
+        const SECOND: u128 = 1_000_000_000;
+        let units = [
+            ("nanos nsec ns", 1),
+            ("usec us µs", 1_000),
+            ("millis msec ms", 1_000_000),
+            ("seconds second secs sec s", SECOND),
+            ("minutes minute min mins m", 60 * SECOND),
+            ("hours hour hr hrs h", 3_600 * SECOND),
+            ("days day d", 86_400 * SECOND),
+            ("weeks week wk wks w", 604_800 * SECOND),
+            ("months month M", 2_630_016 * SECOND),
+            ("years year yr yrs y", 31_557_600 * SECOND),
+        ];
+        let numbers = [
+            ("0", 0),
+            ("7", 700),
+            (" 007 ", 700),
+            ("1 000", 100_000),
+            ("1.5", 150),
+            ("0.050", 5),
+            ("1. 25", 125),
+            ("99999999", 9_999_999_900),
+        ];
+        let tails = [
+            ("", 0),
+            (" ", 0),
+            ("3ms", 3_000_000),
+            (" 1.5 h 2s", 5_402 * SECOND),
+        ];
+        for (names, unit_nanos) in units {
+            for unit in names.split(' ') {
+                for (number, hundredths) in numbers {
+                    for (tail, tail_nanos) in tails {
+                        let text = format!("{number}{unit}{tail}");
+                        let product: u128 = hundredths * unit_nanos;
+                        // A fraction of a nanosecond is refused.
+                        let expected = product
+                            .is_multiple_of(100)
+                            .then_some(product / 100 + tail_nanos);
+                        let parsed = duration(&text).ok().map(|it| it.as_nanos());
+                        assert_eq!(parsed, expected, "{text}");
                     }
                 }
             }
         }
-        assert!(accepted > 1000, "{accepted}");
     }
 
     #[test]

@@ -3,17 +3,18 @@
 
 use gossip_mio::Handle;
 use gossip_mio::gossip_core::{Admission, Config, Name, NodeId};
-use humantime::format_duration;
 use serde_json::{Value, json};
+
+use crate::base::duration::format_duration;
 
 /// The values by config key.
 pub(crate) fn of(config: &Config) -> Value {
     json!({
-        "interval": format_duration(config.interval).to_string(),
+        "interval": format_duration(config.interval),
         "mode": config.mode,
         "bridges": config.bridges,
         "neighbours": config.neighbours,
-        "remove_after": format_duration(config.remove_after).to_string(),
+        "remove_after": format_duration(config.remove_after),
         "max_map": config.max_map,
         "max_state": config.max_state,
         "max_members": config.max_members,

@@ -173,7 +173,7 @@ fn syntax_error(text: &str, error: &toml::de::Error) -> String {
         return format!("{message}; remove the invisible character U+{code:04X}");
     }
     match line.split_once('=').map(|(key, value)| (key.trim(), value)) {
-        Some(_) if message.contains("escape") => {
+        Some((_, value)) if value.contains('"') && value.contains('\\') => {
             format!("{message}; put a value with backslashes in single quotes")
         }
         Some((key, value)) if start.contains('=') && !value.contains(['"', '\'', '[', '{']) => {

@@ -17,6 +17,7 @@ use wildmatch::WildMatch;
 
 use self::events::EventNames;
 pub(crate) use self::warnings::warnings;
+use crate::base::duration::format_duration;
 use crate::base::parse;
 use crate::base::query_timeout::MAX_QUERY_TIMEOUT;
 
@@ -252,7 +253,7 @@ impl TryFrom<Section> for Rule {
         if timeout.is_some_and(|timeout| timeout.is_zero() || timeout > max_timeout) {
             return Err(format!(
                 "the timeout of the handler for {trigger} must be above 0 and at most {}",
-                humantime::format_duration(max_timeout)
+                format_duration(max_timeout)
             ));
         }
         Ok(Self {
@@ -305,7 +306,7 @@ impl TryFrom<toml::Value> for Timeout {
 
 impl From<Timeout> for String {
     fn from(timeout: Timeout) -> Self {
-        humantime::format_duration(timeout.0).to_string()
+        format_duration(timeout.0)
     }
 }
 

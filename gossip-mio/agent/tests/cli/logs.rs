@@ -103,7 +103,10 @@ impl Lines {
 /// The level of a text line, which must start with the current time.
 fn level(line: &str) -> &str {
     let mut words = line.split_whitespace();
-    let time = humantime::parse_rfc3339(words.next().unwrap()).expect(line);
+    let time = words.next().unwrap();
+    assert!(time.ends_with('Z'), "{line}");
+    let time: jiff::Timestamp = time.parse().expect(line);
+    let time = SystemTime::try_from(time).unwrap();
     assert!(SystemTime::now().duration_since(time).unwrap() < 3 * LIMIT);
     words.next().unwrap()
 }

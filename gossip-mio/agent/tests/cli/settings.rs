@@ -458,6 +458,7 @@ fn a_config_file_reads_the_same_however_an_editor_saves_it() {
         ("name = “a”".as_bytes(), "typographic quotes"),
         ("name =\u{a0}\"a\"".as_bytes(), "U+00A0"),
         (b"state_dir = \"C:\\gossip\"", "single quotes"),
+        (b"state_dir = \"C:\\Users\"", "single quotes"),
         (b"name: a", "must be TOML"),
         (b"```toml\nname = 'a'\n```", "code fence"),
         (b"expect = '3'", "without quotes"),

@@ -5,6 +5,8 @@ use std::time::SystemTime;
 use anstyle::{AnsiColor, Style};
 use serde::{Deserialize, Serialize};
 
+use crate::output::report::wall;
+
 /// A log level. Each includes those before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -39,7 +41,7 @@ impl Level {
             Self::Info => Style::new(),
             Self::Debug | Self::Trace => Style::new().dimmed(),
         };
-        let time = humantime::format_rfc3339_millis(SystemTime::now());
+        let time = wall(SystemTime::now());
         format!("{time} {style}{:<5}{style:#}", self.to_tracing().as_str())
     }
 

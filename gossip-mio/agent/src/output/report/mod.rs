@@ -432,8 +432,10 @@ pub(crate) fn string_bytes(value: &serde_json::Value) -> usize {
 /// Formats a time as RFC 3339, in UTC.
 pub(crate) fn wall(time: SystemTime) -> String {
     let mut text = String::with_capacity("1970-01-01T00:00:00.000Z".len());
-    // This fails only from the year 10000.
-    let _ = write!(text, "{}", humantime::format_rfc3339_millis(time));
+    // This fails only at the end of the year 9999.
+    if let Ok(time) = jiff::Timestamp::try_from(time) {
+        let _ = write!(text, "{time:.3}");
+    }
     text
 }
 

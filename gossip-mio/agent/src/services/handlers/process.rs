@@ -9,6 +9,7 @@ use std::{env, thread};
 use gossip_mio::gossip_core::MAX_VALUE;
 
 use crate::base::answer::{AnswerError, ErrorKind};
+use crate::base::duration::format_duration;
 use crate::platform::{children, heap};
 use crate::settings::rule::Rule;
 
@@ -34,7 +35,7 @@ pub(super) enum Failed {
     Io(#[from] io::Error),
     #[error("failed: {0}")]
     Status(ExitStatus),
-    #[error("was killed after {}", humantime::format_duration(*.0))]
+    #[error("was killed after {}", format_duration(*.0))]
     Timeout(Duration),
     #[error("wrote more than the {MAX_VALUE} bytes that an answer can hold")]
     TooLarge,
