@@ -6,7 +6,7 @@ use async_std::task::block_on;
 use futures_lite::{StreamExt, future};
 
 use super::{poll_while, soon, start, until_up};
-use crate::adapter::gossip_core::adapter::{MapCopy, MemberFilter, RequestError};
+use gossip_net::{MapCopy, MemberFilter, RequestError};
 use crate::adapter::gossip_core::placement::AgreedRing;
 use crate::adapter::gossip_core::{
     Command, CommandError, Event, Key, MAX_MAP_VALUE, MAX_QUERIES, MAX_VALUE, NodeId, Value,

@@ -52,8 +52,8 @@ pub use gossip_net;
 
 #[cfg(feature = "encryption")]
 pub use gossip_core::SecretKey;
-pub use gossip_core::adapter::{Counter, MapView, SharedSet, WriteError};
-pub use gossip_core::adapter::{
+pub use gossip_net::{Counter, MapView, SharedSet, WriteError};
+pub use gossip_net::{
     StreamLimits, StreamStatistics, TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus,
     TransportKind, TransportStats, transport,
 };
@@ -64,17 +64,17 @@ pub use gossip_core::{
     Targets, Unconfirmed, Value, ValueError,
 };
 #[cfg(feature = "json")]
-pub use gossip_core::{JsonError, adapter::JsonWatch};
+pub use gossip_net::{JsonError, JsonWatch};
 pub use gossip_net::{Events, Handle, Tls};
 
-pub use gossip_core::adapter::{
+pub use gossip_net::{
     Answer, Answers, Blocking, CloseError, Config, Current, Durations, Entries, Faults, LeaveError,
     MapCopy, MapPage, MapUpdate, MapWatch, MemberFilter, MemberStateWatch, MemberWatch,
     MemberWithState, Message, Messages, NameTaken, NoAgreement, NoEvent, NotReady, NotReplicated,
     PageWatch, Placement, Queries, Query, QueryOutcome, Request, RequestError, RingWatch,
     SendError, Server, SpawnError, StateView, StateWatch, Subscription,
 };
-pub use gossip_core::adapter::{Metric, MetricKind, MetricSample};
+pub use gossip_net::{Metric, MetricKind, MetricSample};
 pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
 #[cfg(feature = "store")]
 pub use gossip_store::{Inspection, NotStored, OpenError, Store};

@@ -2,8 +2,8 @@
 
 use std::net::UdpSocket;
 
-use gossip_core::adapter::transport::Transport;
-use gossip_core::adapter::{Config, SpawnError};
+use gossip_net::transport::Transport;
+use gossip_net::{Config, SpawnError};
 use gossip_net::{Events, Handle};
 #[cfg(feature = "store")]
 use gossip_store::Store;

@@ -155,11 +155,6 @@ mod protocol;
 mod wire;
 
 // Built on top of the layers.
-#[cfg(feature = "std")]
-pub mod adapter;
-#[cfg(feature = "std")]
-#[doc(hidden)]
-pub mod host;
 #[cfg(feature = "json")]
 mod json;
 pub mod map;
@@ -198,7 +193,7 @@ pub use crate::api::message::{MAX_PENDING_MESSAGES, MessageId, SendFailure};
 pub use crate::api::metrics::{Dropped, Metrics, Sample, SampleKind};
 pub use crate::api::seed::{Seed, SeedError, SeedList};
 #[cfg(feature = "store")]
-pub use crate::api::store::{RestoreError, StoreBatch};
+pub use crate::api::store::{CloseError, RestoreError, StoreBatch};
 pub use crate::base::capability::{Capability, MemberName};
 pub use crate::base::hlc::Stamp;
 pub use crate::base::identity::{
@@ -218,10 +213,8 @@ pub use crate::json::JsonError;
 pub use crate::model::replica;
 #[cfg(feature = "store")]
 pub use crate::node::StoreSummary;
-// For the agent's config file. Exempt from the compatibility promise.
-#[cfg(feature = "serde")]
-#[doc(hidden)]
-pub use crate::serde_repr::config::{self as config_file, parse_duration};
+#[cfg(feature = "unstable-hosting")]
+pub use node::hosting;
 #[cfg(feature = "map")]
 pub use node::ReplicationWait;
 pub use node::{

@@ -2,8 +2,6 @@
 //!
 //! **Not covered by the compatibility promise.**
 
-pub use siphasher::sip::SipHasher24;
-
 pub use crate::base::backoff::Backoff;
 pub use crate::base::rtt::RttEstimator;
 pub use crate::base::time::{nanos, part};

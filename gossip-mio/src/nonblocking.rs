@@ -39,7 +39,7 @@
 
 use std::net::UdpSocket;
 
-use gossip_core::adapter::transport::Transport;
+use gossip_net::transport::Transport;
 pub use gossip_net::{Events, Handle};
 
 pub use crate::{

@@ -2,8 +2,8 @@
 
 use std::net::UdpSocket;
 
-use gossip_core::adapter::transport::Transport;
-use gossip_core::adapter::{Blocking, Config, SpawnError};
+use gossip_net::transport::Transport;
+use gossip_net::{Blocking, Config, SpawnError};
 #[cfg(feature = "store")]
 use gossip_store::Store;
 

@@ -4,7 +4,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use gossip_core::Instant;
-use gossip_net::connection_pool::{
+use gossip_net::transport::connection_pool::{
     Action, Decoder, Frame, MAX_PAYLOAD_BYTES, Mode, Options, Pool, StreamError, StreamLimits,
 };
 

@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Instant, SystemTime};
 
 use gossip_core::Node;
-use gossip_core::adapter::CloseError;
-use gossip_core::host::Storage;
+use gossip_net::CloseError;
+use gossip_net::internal::Storage;
 use gossip_net::Clock;
 use gossip_net::transport::{Datagrams, Transport};
 

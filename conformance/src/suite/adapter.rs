@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use std::thread;
 use std::time::Instant;
 
-use gossip_core::adapter::TransportKind;
+use gossip_net::TransportKind;
 use gossip_core::{Command, CommandError, Config, Event, Node};
 
 use super::calls::GetCalls;

@@ -13,7 +13,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::task::Wake;
 use std::time::Instant;
 
-use gossip_core::adapter::TransportKind;
+use gossip_net::TransportKind;
 use gossip_net::reactor::{DatagramSocket, Direction, Reactor, SockRef, Stream};
 
 use super::stage::{Check, Failure, ensure, fail, os_failure};

@@ -10,7 +10,7 @@ use std::thread::{self, Thread};
 use std::time::Instant;
 
 use futures_lite::{Stream, StreamExt};
-use gossip_core::adapter::{
+use gossip_net::{
     Answer, MapUpdate, MemberFilter, Message, NotReady, Query, QueryOutcome, SendError, SharedSet,
     WriteError,
 };

@@ -8,7 +8,7 @@ use std::process;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use gossip_core::adapter::TransportKind;
+use gossip_net::TransportKind;
 use gossip_core::{
     Command, CommandError, Config, Event, Generation, Key, Node, NodeId, Status, Value,
 };

@@ -80,15 +80,21 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// The settings that differ from [`Config::lan`](gossip_core::Config::lan), for `#[serde(with)]`.
+/// The settings that differ from [`Config::lan`](gossip_core::Config::lan), in the form of a
+/// configuration file, for `#[serde(with)]`.
 pub(super) mod config {
     use gossip_core::Config;
     use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
     use serde_json::{Map, Value};
 
-    // The settings that the core's own form lacks.
+    type Table = Map<String, Value>;
+
+    // The settings that a file lacks.
     const DIAGNOSTICS: &str = "answer_diagnostics";
     const FORMER_KEY: &str = "former_key";
+
+    /// A file needs a name, but the hosts of a trial share their settings.
+    const ANY_NAME: &str = "any";
 
     pub(in crate::swarm) fn serialize<S: Serializer>(
         config: &Config,
@@ -96,9 +102,8 @@ pub(super) mod config {
     ) -> Result<S::Ok, S::Error> {
         let defaults = table(&Config::lan()).map_err(ser::Error::custom)?;
         let mut fields = table(config).map_err(ser::Error::custom)?;
-        // If `large_datagrams` is missing, it depends on the other settings.
-        fields.retain(|name, value| name == "large_datagrams" || defaults.get(name) != Some(value));
-        // The core redacts keys. Those of the swarm are 32 times the byte 7, 8, and so on.
+        remove_defaults(&mut fields, &defaults);
+        // A file redacts keys. Those of the swarm are 32 times the byte 7, 8, and so on.
         if let Some(Value::Array(keys)) = fields.get_mut("keys") {
             for (key, byte) in keys.iter_mut().zip(7_u8..) {
                 *key = format!("{byte:02x}").repeat(32).into();
@@ -113,7 +118,12 @@ pub(super) mod config {
         let mut fields = Map::deserialize(from)?;
         let diagnostics = fields.remove(DIAGNOSTICS);
         let former_key = fields.remove(FORMER_KEY).unwrap_or_default();
-        let mut config = Config::deserialize(Value::Object(fields)).map_err(de::Error::custom)?;
+        fields.insert("name".to_owned(), ANY_NAME.into());
+        let file =
+            gossip_net::Config::deserialize(Value::Object(fields)).map_err(de::Error::custom)?;
+        let seeds = file.seeds().map_err(de::Error::custom)?;
+        let mut config = file.node;
+        config.seeds = seeds.addresses();
         if let Some(value) = diagnostics {
             config.answer_diagnostics = bool::deserialize(value).map_err(de::Error::custom)?;
         }
@@ -121,10 +131,23 @@ pub(super) mod config {
         Ok(config)
     }
 
-    fn table(config: &Config) -> serde_json::Result<Map<String, Value>> {
-        let mut fields = Map::deserialize(serde_json::to_value(config)?)?;
+    fn table(config: &Config) -> serde_json::Result<Table> {
+        let mut file = gossip_net::Config::new(ANY_NAME, ([127, 0, 0, 1], 0).into());
+        file.node = config.clone();
+        let mut fields = Map::deserialize(serde_json::to_value(file)?)?;
         fields.insert(DIAGNOSTICS.to_owned(), config.answer_diagnostics.into());
         fields.insert(FORMER_KEY.to_owned(), config.former_key.into());
         Ok(fields)
+    }
+
+    fn remove_defaults(fields: &mut Table, defaults: &Table) {
+        fields.retain(|name, value| match (value, defaults.get(name)) {
+            (Value::Object(inner), Some(Value::Object(defaults))) => {
+                remove_defaults(inner, defaults);
+                !inner.is_empty()
+            }
+            // If `large_datagrams` is missing, it depends on the other settings.
+            (value, default) => name == "large_datagrams" || default != Some(value),
+        });
     }
 }

@@ -4,7 +4,7 @@ use conformance::service::Simulation;
 use conformance::testkit::{MILLI, MINUTE, SECOND};
 use futures_lite::StreamExt;
 use futures_lite::future::zip;
-use gossip_core::adapter::RequestError;
+use gossip_net::RequestError;
 use gossip_core::{CommandError, HandOver};
 use gossip_net::{Handle, MemberFilter};
 

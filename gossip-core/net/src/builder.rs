@@ -6,19 +6,25 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Instant, SystemTime};
 
 use gossip_core::Compression;
-use gossip_core::adapter::transport::Transport;
-use gossip_core::adapter::{Clock, Config, SpawnError, TlsError, TransportKind};
-use gossip_core::host::{self, Pump, SharedPump, Storage, Timing};
 
-use crate::address_watch::AddressWatch;
-use crate::advertise::System;
-use crate::builtin;
+use crate::transport::{Transport, TransportKind, builtin};
+use crate::api::clock::Clock;
+use crate::config::settings::{Config, SpawnError};
+use crate::config::tls::TlsError;
+use crate::host::{self};
+use crate::host::turn::pump::Pump;
+use crate::host::turn::departure::{SharedPump, Timing};
+use crate::host::platform::Storage;
+use crate::address::watch::AddressWatch;
+use crate::address::advertise::System;
 use crate::event_loop::EventLoop;
 use crate::handle::{Events, Handle};
 use crate::network::{HostMonitor, SystemNetwork};
-use crate::placement::{self, Placement};
+use crate::address::placement::{self, Placement};
 use crate::reactor::Reactor;
-use crate::tls::Tls;
+use crate::transport::tls::Tls;
+
+
 
 /// Creates a node whose event loop the caller runs.
 ///
@@ -344,7 +350,7 @@ fn open_custom(
 #[cfg(test)]
 mod tests {
     use gossip_core::Compression::{Auto, Off, On, Plaintext};
-    use gossip_core::adapter::TlsFiles;
+    use crate::config::tls::TlsFiles;
 
     use super::*;
 

@@ -6,8 +6,9 @@ use std::pin::pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use gossip_core::adapter::Next;
-use gossip_core::host::SharedPump;
+use crate::host::turn::driver::Next;
+use crate::host::turn::departure::SharedPump;
+
 
 /// Moves a node's datagrams and runs its timers. It starts no thread and never sleeps.
 ///

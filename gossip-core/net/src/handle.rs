@@ -8,6 +8,11 @@ mod map;
 mod membership;
 mod messaging;
 mod services;
+#[cfg(test)]
+mod tests;
+pub(crate) mod topics;
+pub(crate) mod views;
+pub(crate) mod watches;
 
 use std::future::pending;
 use std::pin::Pin;
@@ -16,11 +21,17 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant, SystemTime};
 
 use futures_core::Stream;
-use gossip_core::adapter::Blocking;
-use gossip_core::host::{Calls, EventStream, Host, Owner, Takeover, yield_on_error};
 use gossip_core::{CommandError, Event};
 
-use crate::tls::Tls;
+use crate::handle::watches::blocking::Blocking;
+use crate::handle::topics::calls::Calls;
+use crate::host::waits::{EventStream, yield_on_error};
+use crate::host::state::Host;
+use crate::host::owner::Owner;
+use crate::host::turn::departure::Takeover;
+use crate::transport::tls::Tls;
+
+
 
 /// A handle to a running node, usable from any task or thread. Clones refer to the same node.
 ///

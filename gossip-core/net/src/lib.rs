@@ -41,70 +41,80 @@
 //! - `tracing`: logging under the targets `gossip::seed` and `gossip::socket`.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod address_watch;
-mod advertise;
-mod arrivals;
-mod auto;
+mod address;
+mod api;
 mod builder;
-mod builtin;
-#[doc(hidden)]
-pub mod connection_pool;
-mod detached;
+mod config;
 mod event_loop;
 mod handle;
-mod interfaces;
-mod lookup;
-mod mapping;
+mod host;
+#[doc(hidden)]
+pub mod internal;
+mod metrics;
 mod network;
-mod placement;
 pub mod reactor;
-mod refusals;
-mod resolver;
-mod routes;
-mod socket;
-#[cfg(feature = "srv")]
-mod srv;
-mod tcp;
-mod tls;
+mod seeds;
 #[cfg(feature = "tokio")]
 pub mod tokio;
-mod udp;
+pub mod transport;
 
 use std::net::{SocketAddr, UdpSocket};
 
 pub use gossip_core;
 #[cfg(feature = "encryption")]
 pub use gossip_core::SecretKey;
-pub use gossip_core::adapter::{
-    Answer, Answers, Blocking, Clock, CloseError, Config, Counter, Current, Durations, Entries,
-    Faults, LeaveError, MapCopy, MapPage, MapUpdate, MapView, MapWatch, MemberFilter,
-    MemberStateWatch, MemberWatch, MemberWithState, Message, Messages, NameTaken, Next,
-    NoAgreement, NoEvent, NotReady, NotReplicated, PageWatch, Placement, Queries, Query,
-    QueryOutcome, Request, RequestError, RingWatch, SendError, Server, SharedSet, SpawnError,
-    StateView, StateWatch, StreamLimits, StreamStatistics, Subscription, TlsCause, TlsError,
-    TlsFailure, TlsFiles, TlsStatus, TransportKind, TransportStats, WriteError, transport,
-};
-pub use gossip_core::adapter::{Metric, MetricKind, MetricSample};
 pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
 pub use gossip_core::placement::Ring;
 pub use gossip_core::{
-    Admission, AtomicBatch, BatchOperation, Command, CommandError, Event, HandOver, Key, KeyError,
+    Admission, AtomicBatch, BatchOperation, CloseError, Command, CommandError, Event, HandOver, Key, KeyError,
     Member, MemberSnapshot, Metrics, Name, Node, NodeId, Policy, Readiness, Severity, Status,
     Targets, Unconfirmed, Value, ValueError,
 };
 #[cfg(feature = "json")]
-pub use gossip_core::{JsonError, adapter::JsonWatch};
+pub use gossip_core::JsonError;
 #[cfg(feature = "store")]
 pub use gossip_store::{Inspection, NotStored, OpenError, Store};
 
+pub use address::interfaces::parse_address;
+pub use address::mapping::AddressMap;
+pub use api::clock::Clock;
+pub use api::durations::Durations;
+pub use api::entries::Entries;
+pub use api::faults::Faults;
+pub use api::items::{Answer, LeaveError, MapCopy, MapUpdate, MemberFilter, Message, NameTaken, NotReady, NotReplicated, Query, QueryOutcome, RequestError, SendError};
+pub use api::placement::Placement;
+pub use api::reads::NoAgreement;
+pub use api::write_error::WriteError;
 pub use builder::Builder;
+pub use config::advertise::{AdvertiseError, AdvertisedHost};
+pub use config::settings::{Config, SpawnError};
+pub use config::stream_limits::StreamLimits;
+pub use config::tls::{TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus};
 pub use event_loop::EventLoop;
+pub use handle::topics::messages::Messages;
+pub use handle::topics::server::{Request, Server};
+pub use handle::views::map_view::{Counter, MapView};
+pub use handle::views::shared_set::SharedSet;
+pub use handle::views::state_view::{StateView, StateWatch};
+pub use handle::watches::blocking::{Blocking, NoEvent};
+pub use handle::watches::current::Current;
+#[cfg(feature = "json")]
+pub use handle::watches::map_watches::JsonWatch;
+pub use handle::watches::map_watches::{MapPage, MapWatch, PageWatch};
+pub use handle::watches::member_state_watch::{MemberStateWatch, MemberWithState};
+pub use handle::watches::ring_watch::RingWatch;
+pub use handle::watches::sources::{Answers, MemberWatch, Queries, Subscription};
 pub use handle::{Events, Handle};
-pub use interfaces::parse_address;
-pub use lookup::resolve;
-pub use mapping::AddressMap;
-pub use resolver::Resolver;
-pub use tls::Tls;
+pub use host::turn::driver::Next;
+pub use metrics::{Metric, MetricKind, MetricSample};
+pub use seeds::lookup::resolve;
+pub use seeds::resolver::Resolver;
+pub use transport::stream_statistics::StreamStatistics;
+pub use transport::tls::Tls;
+pub use transport::{TransportKind, TransportStats};
+
+use address::{interfaces, placement};
+use transport::socket;
 
 /// A bound socket and what an adapter needs to run a node on it.
 #[derive(Debug)]

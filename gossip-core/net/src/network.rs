@@ -4,15 +4,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::Waker;
 
-use gossip_core::adapter::transport::Monitor;
-use gossip_core::adapter::{Faults, SpawnError, TransportKind, TransportStats};
-use gossip_core::host::Network;
 use gossip_core::{Instant, Node};
 
-use crate::address_watch::AddressWatch;
-use crate::advertise::System;
-use crate::mapping::AddressMap;
-use crate::resolver::Resolver;
+use crate::transport::{Monitor, TransportKind, TransportStats};
+use crate::api::faults::Faults;
+use crate::config::settings::SpawnError;
+use crate::host::platform::Network;
+use crate::address::watch::AddressWatch;
+use crate::address::advertise::System;
+use crate::address::mapping::AddressMap;
+use crate::seeds::resolver::Resolver;
+
+
 
 /// Adds the kind of the transport to its own statistics.
 #[derive(Debug)]

@@ -14,8 +14,9 @@ use std::mem::MaybeUninit;
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::task::{Context, Poll};
 
-pub use socket2::SockRef;
 use socket2::Socket;
+
+pub use socket2::SockRef;
 
 /// Registers nonblocking sockets with a runtime.
 pub trait Reactor: Debug + Send + Sync {

@@ -30,6 +30,8 @@ use tokio::task::spawn_blocking;
 
 use crate::{Builder, Config, Events, Handle, SpawnError};
 
+
+
 pub use clock::TokioClock;
 pub use reactor::Tokio;
 

@@ -66,7 +66,9 @@ impl FromStr for Seed {
 }
 
 /// Splits `host` or `host:port`, and removes the brackets around an IPv6 address.
-pub(crate) fn split_host_port(text: &str) -> Option<(&str, Option<u16>)> {
+#[must_use]
+#[cfg_attr(not(feature = "unstable-hosting"), allow(unreachable_pub, reason = "exported by `hosting`"))]
+pub fn split_host_port(text: &str) -> Option<(&str, Option<u16>)> {
     if let Some(bracketed) = text.strip_prefix('[') {
         let (host, rest) = bracketed.split_once(']')?;
         let port = match rest {

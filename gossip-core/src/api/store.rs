@@ -356,6 +356,27 @@ impl RecordKey {
     }
 }
 
+
+/// The reason why a store was not closed cleanly.
+///
+/// If several apply, this is the first in the order of the variants.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CloseError {
+    /// The file was removed, replaced or emptied while it was open. The next start finds none of
+    /// the writes, not even the acknowledged ones.
+    #[error("the store file was removed or replaced while in use")]
+    Removed,
+    /// The last commit failed with this error. Its changes, which were never acknowledged, may be
+    /// lost.
+    #[error("the last changes could not be stored: {0}")]
+    Commit(String),
+    /// The last checkpoint failed with this error. The journal still holds every write, and
+    /// the next start applies it.
+    #[error("the journal was not emptied: {0}")]
+    Checkpoint(String),
+}
+
 #[cfg(test)]
 mod tests {
     use alloc::collections::BTreeMap;

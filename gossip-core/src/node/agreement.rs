@@ -1,11 +1,7 @@
 //! The read API for agreement on an attribute.
 
 use super::machine::Node;
-#[cfg(feature = "std")]
-use crate::api::command::{CommandError, check_small};
 use crate::base::key_value::Key;
-#[cfg(feature = "std")]
-use crate::protocol::local::Standing;
 use crate::protocol::local::agreement::{Agreement, agreement};
 
 /// # Agreement and member state
@@ -25,27 +21,4 @@ impl Node {
         watched.unwrap_or_else(|| self.agreement(key).is_reached())
     }
 
-    /// Makes [`Node::has_agreement`] O(1) for this attribute until a matching call of
-    /// [`Node::end_wait`]. The host calls it while a caller waits for agreement. It causes no
-    /// events.
-    ///
-    /// # Errors
-    /// [`CommandError::TooManyWatched`], since the attribute counts as watched, or
-    /// [`CommandError::Left`].
-    #[cfg(feature = "std")]
-    pub(crate) fn begin_wait(&mut self, key: &Key) -> Result<(), CommandError> {
-        if matches!(self.local.standing(), Standing::Leaving | Standing::Left) {
-            return Err(CommandError::Left);
-        }
-        check_small(Some(key), None)?;
-        self.local
-            .watches
-            .begin_wait(&self.env, &mut self.members, &mut self.effects, key)
-    }
-
-    /// Ends a wait that [`Node::begin_wait`] started.
-    #[cfg(feature = "std")]
-    pub(crate) fn end_wait(&mut self, key: &Key) {
-        self.local.watches.end_wait(&mut self.members, key);
-    }
 }

@@ -39,9 +39,10 @@ pub(super) struct Pass {
 /// The bytes that a node's queue holds for large map values, beyond what small ones can take.
 const LARGE_VALUE_QUEUE_BYTES: usize = 16 << 20;
 
-/// The queue.
+/// A bounded queue of events, which reports what it loses.
 #[derive(Debug)]
-pub(crate) struct Events {
+#[cfg_attr(not(feature = "unstable-hosting"), allow(unreachable_pub, reason = "exported by `hosting`"))]
+pub struct Events {
     queue: VecDeque<Event>,
     map_events: usize,
     capacity: usize,
@@ -55,6 +56,7 @@ pub(crate) struct Events {
     drop_summary: Option<Event>,
 }
 
+#[cfg_attr(not(feature = "unstable-hosting"), allow(unreachable_pub, reason = "exported by `hosting`"))]
 impl Events {
     pub(crate) fn new(capacity: usize) -> Self {
         debug_assert!(capacity >= 2, "one event and word of those lost");
@@ -74,8 +76,9 @@ impl Events {
     }
 
     /// A queue that overflows at `max_bytes` of payload, half of which is for map events.
-    #[cfg(any(test, feature = "std"))]
-    pub(crate) fn with_byte_limit(capacity: usize, max_bytes: usize) -> Self {
+    #[cfg(any(test, feature = "unstable-hosting"))]
+    #[must_use]
+    pub fn with_byte_limit(capacity: usize, max_bytes: usize) -> Self {
         Self {
             max_bytes: max_bytes.div_euclid(2),
             ..Self::new(capacity)
@@ -83,12 +86,13 @@ impl Events {
     }
 
     /// How many events were never delivered.
-    pub(crate) const fn lost(&self) -> u64 {
+    #[must_use]
+    pub const fn lost(&self) -> u64 {
         self.lost
     }
 
     /// Queues an event.
-    pub(crate) fn push(&mut self, event: Event) {
+    pub fn push(&mut self, event: Event) {
         if let Event::MapDroppedSummary { count } = event {
             return self.summarise_drops(count);
         }
@@ -153,7 +157,8 @@ impl Events {
     }
 
     /// Whether the queue is empty.
-    pub(crate) fn is_empty(&self) -> bool {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
         self.queue.is_empty() && self.drop_summary.is_none()
     }
 
@@ -168,12 +173,12 @@ impl Events {
     }
 
     /// Releases spare capacity.
-    pub(crate) fn trim(&mut self) {
+    pub fn trim(&mut self) {
         self.queue.shrink_to(0);
     }
 
     /// Takes the next event.
-    pub(crate) fn pop(&mut self) -> Option<Event> {
+    pub fn pop(&mut self) -> Option<Event> {
         if self.drop_summary.is_some() {
             return self.drop_summary.take();
         }

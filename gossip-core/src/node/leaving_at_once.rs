@@ -12,7 +12,7 @@ use crate::protocol::local::departure::{Holding, LeaveStage};
 
 /// How long a short leave waits for the hand-over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Patience {
+pub enum Patience {
     /// As long as a graceful leave, which the application has begun.
     Graceful,
     /// Until this time, and only while a staying member lacks data.

@@ -542,12 +542,6 @@ impl Node {
         next
     }
 
-    /// The node's logger, for the records of its host.
-    #[cfg(feature = "std")]
-    pub(crate) const fn logger(&mut self) -> &mut Logger {
-        &mut self.effects.logger
-    }
-
     /// Advances time monotonically and detects late calls and process pauses (rule F48).
     ///
     /// A deadline missed by more than an interval means that the host was suspended or overloaded,

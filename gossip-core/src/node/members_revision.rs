@@ -7,7 +7,8 @@ use crate::base::identity::NodeId;
 
 /// Changes whenever the status, address or attributes of any member may have changed.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct MembersRevision {
+#[cfg_attr(not(feature = "unstable-hosting"), allow(unreachable_pub, reason = "exported by `hosting`"))]
+pub struct MembersRevision {
     table: u32,
     /// Suspicion is local to the failure detector and leaves the table unchanged.
     suspects: Vec<NodeId>,

@@ -37,7 +37,7 @@
 //! | `padding` | equal lengths for segmentation offload (feature `std`) |
 //! | `keys`, `addressees` | keys and replay protection (feature `encryption`) |
 //! | `rejections`, `rejection_log` | the senders of rejected datagrams (feature `std`) |
-//! | `hosting`, `hosted_queries` | the host's interface: subscriptions, watches, claimed messages and requests (feature `std`) |
+//! | `hosting` | the interface of `gossip-net`: subscriptions, watches, claimed messages and requests (feature `unstable-hosting`) |
 //! | `storing`, `stored`, `store_summary`, `affiliation` | state that survives a restart, and the cluster that it belongs to (feature `store`) |
 //!
 //! # Invariants
@@ -62,7 +62,7 @@ mod large_datagrams;
 mod readiness;
 
 mod leaving;
-#[cfg(feature = "std")]
+#[cfg(feature = "unstable-hosting")]
 mod leaving_at_once;
 
 mod view;
@@ -114,10 +114,8 @@ mod events;
 mod exchange;
 #[cfg(feature = "map")]
 mod flows;
-#[cfg(feature = "std")]
-mod hosted_queries;
-#[cfg(feature = "std")]
-mod hosting;
+#[cfg(feature = "unstable-hosting")]
+pub mod hosting;
 #[cfg(feature = "encryption")]
 mod keys;
 #[cfg(feature = "map")]
@@ -159,8 +157,6 @@ pub use crate::protocol::local::readiness::Readiness;
 #[cfg(feature = "map")]
 pub use crate::protocol::shared_map::ReplicationWait;
 pub use encode::Transmit;
-#[cfg(feature = "std")]
-pub(crate) use leaving_at_once::Patience;
 pub use machine::Node;
 #[cfg(feature = "map")]
 pub use member_state::{StateOwner, StateSnapshot};
@@ -172,11 +168,4 @@ pub use snapshot::MemberSnapshot;
 pub use state_watcher::{StateChange, StateUpdate, StateWatcher};
 #[cfg(feature = "store")]
 pub use store_summary::StoreSummary;
-#[cfg(feature = "std")]
-pub(crate) use storing::Setup;
 pub use view::{Member, Status, Vote};
-#[cfg(feature = "std")]
-pub(crate) use {
-    events::Events, hosted_queries::NoAnswer, hosting::MAX_CHANGED_KEYS,
-    members_revision::MembersRevision,
-};

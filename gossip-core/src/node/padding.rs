@@ -13,11 +13,6 @@ use crate::wire::padding;
 const MAX_FLOW_PADDING_BYTES: usize = 96;
 
 impl Node {
-    /// Sets whether the transport sends datagrams of equal length together.
-    pub(crate) const fn set_segmentation_offload(&mut self, is_available: bool) {
-        self.has_segmentation_offload = is_available;
-    }
-
     /// Pads a body of `len` bytes that `rest` follows at once, if they are part of a burst of
     /// pushes. Returns its new length. `regular` is the target size without large datagrams.
     pub(super) fn pad_push(

@@ -65,20 +65,6 @@ impl Node {
         let _ = self.handle_command(now, Command::SetSeeds { seeds });
     }
 
-    /// The readiness that this node would have if it had started with its current seeds. `None`
-    /// once it has synced with a member, or was declared synced.
-    #[cfg(feature = "std")]
-    pub(crate) fn lone_readiness(&self) -> Option<Readiness> {
-        let is_lone = self.shared_map.has_synced_alone();
-        is_lone.then(|| self.local.lone_readiness(&self.env))
-    }
-
-    /// Whether an exchange has shown that this node knows all members that a peer knows.
-    #[cfg(feature = "std")]
-    pub(crate) const fn has_peer_table(&self) -> bool {
-        self.local.has_peer_table()
-    }
-
     /// Starts a cluster at once, if this new node has neither seeds nor stored members.
     ///
     /// Such a node otherwise [waits](Readiness::AwaitingCluster), because it may have restarted

@@ -76,9 +76,9 @@ pub struct StateWatcher {
     revision: Option<(MembersRevision, u64)>,
 }
 
-#[cfg(feature = "std")]
+#[cfg(feature = "unstable-hosting")]
 impl StateWatcher {
-    pub(crate) const fn id(&self) -> u64 {
+    pub(super) const fn id(&self) -> u64 {
         self.id
     }
 }
@@ -117,18 +117,6 @@ impl Node {
                 return Some(update);
             }
         }
-    }
-
-    /// Whether [`Node::pop_due_state_watch`] has a watch.
-    #[cfg(feature = "std")]
-    pub(crate) fn has_due_state_watch(&self) -> bool {
-        self.shared_map.map().section_watches().has_due()
-    }
-
-    /// Takes the [id](StateWatcher::id) of a watch in which a key has changed.
-    #[cfg(feature = "std")]
-    pub(crate) fn pop_due_state_watch(&mut self) -> Option<u64> {
-        self.shared_map.section_watches().pop_due()
     }
 
     /// If this changes, any watch may have an update.

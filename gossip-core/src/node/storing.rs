@@ -36,6 +36,7 @@ const MIN_EPHEMERAL_PORT: u16 = 32_768;
 const URGENT_BATCH_BYTES: usize = 4 << 20;
 
 /// The settings of a node that is to be restored.
+#[derive(Debug)]
 pub(crate) struct Setup {
     pub(crate) config: Config,
     pub(crate) identity: Identity,

@@ -351,11 +351,6 @@ impl Node {
         &self.env.config.admit
     }
 
-    /// The current gossip interval.
-    #[cfg(feature = "std")]
-    pub(crate) fn interval(&self) -> core::time::Duration {
-        self.env.intervals(1)
-    }
 }
 
 /// # The shared map
@@ -415,12 +410,6 @@ impl Node {
         Some(core::time::Duration::from_millis(left))
     }
 
-    /// The number of atomic batches written here or applied from pushes.
-    #[cfg(feature = "std")]
-    pub(crate) fn atomic_batches(&self) -> u64 {
-        self.shared_map.map().atomic_batches()
-    }
-
     /// Whether any value is stored under a key, visible or not.
     #[cfg(feature = "map")]
     pub(crate) fn holds_value(&self, key: &Key) -> bool {
@@ -445,15 +434,4 @@ impl Node {
         siblings.into_vec()
     }
 
-    /// As [`Node::entries_after`], and also keys in between that have no value, except most
-    /// deleted ones.
-    #[cfg(feature = "std")]
-    pub(crate) fn scan_after<'a>(
-        &'a self,
-        prefix: &'a str,
-        after: &'a str,
-    ) -> impl Iterator<Item = (&'a str, Option<Reading<'a>>)> + 'a {
-        let map = self.shared_map.map();
-        map.scan_after(prefix.as_bytes(), after.as_bytes())
-    }
 }

@@ -12,9 +12,9 @@
 //! | wall-clock times | Unix milliseconds, in a field ending in `_ms` |
 //! | events, commands | an object with a snake-case tag under `event` or `command` |
 //!
-//! Configuration is written by people, and has its own representation in `config`.
+//! Configuration is written by people, and has its own representation in `gossip-net`.
 
-pub mod config;
+mod admission;
 #[cfg(test)]
 mod tests;
 

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use gossip_core::StoreBatch;
-use gossip_core::adapter::CloseError;
+use gossip_core::CloseError;
 use redb::backends::FileBackend;
 
 use crate::backend::Shared;

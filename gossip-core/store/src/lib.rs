@@ -59,7 +59,6 @@ mod database;
 mod error;
 mod fence;
 mod file;
-mod host;
 mod journal;
 mod loaded;
 mod medium;
@@ -79,7 +78,7 @@ use gossip_core::{Node, StoreBatch};
 
 pub use error::{NotStored, OpenError};
 use file::File;
-pub use gossip_core::adapter::CloseError;
+pub use gossip_core::CloseError;
 #[cfg(feature = "unstable")]
 #[doc(hidden)]
 pub use journal::fuzz;

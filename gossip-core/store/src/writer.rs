@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use gossip_core::StoreBatch;
-use gossip_core::adapter::CloseError;
+use gossip_core::CloseError;
 
 use crate::error::NotStored;
 use crate::file::File;

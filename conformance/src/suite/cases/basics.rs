@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use gossip_core::Event;
-use gossip_core::adapter::WriteError;
+use gossip_net::WriteError;
 
 use super::streams::{calls, equal, ok};
 use crate::suite::stage::{Check, Stage, ensure, key};

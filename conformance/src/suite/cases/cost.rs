@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use gossip_core::adapter::TransportKind;
+use gossip_net::TransportKind;
 
 use crate::suite::adapter::{Adapter, Handle};
 use crate::suite::machine::Cost;

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use gossip_core::adapter::SendError;
+use gossip_net::SendError;
 use gossip_core::{CommandError, Event, NodeId, SendFailure};
 
 use super::streams::{FOREVER, calls, equal, is_idle, next, ok, rest};

@@ -1,6 +1,6 @@
 //! The case for refused traffic.
 
-use gossip_core::adapter::TransportKind;
+use gossip_net::TransportKind;
 use gossip_core::{Event, SuspicionReason};
 
 use super::streams;

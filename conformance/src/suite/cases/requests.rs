@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use gossip_core::adapter::{NotReady, SendError};
+use gossip_net::{NotReady, SendError};
 use gossip_core::{Command, CommandError, Event, MAX_QUERIES, QueryId, Targets, Value};
 
 use super::streams::{FOREVER, calls, equal, is_idle, next, ok, rest};

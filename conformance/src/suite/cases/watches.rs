@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use gossip_core::adapter::{MapUpdate, MemberFilter};
+use gossip_net::{MapUpdate, MemberFilter};
 use gossip_core::{Command, Event, Key, MemberSnapshot, NodeId, Policy, Status, Value};
 
 use super::streams::{calls, equal, find, is_idle, next, rest};

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use gossip_core::{Command, Key, Value};
-use gossip_net::connection_pool::{Frame, Preamble};
+use gossip_net::transport::connection_pool::{Frame, Preamble};
 
 use super::world::{AUTO, MILLISECOND, SECOND, TCP, UDP, World, address};
 

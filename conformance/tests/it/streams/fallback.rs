@@ -1,7 +1,7 @@
 //! The `auto` transport.
 
 use gossip_core::{Config, SecretKey};
-use gossip_net::connection_pool::Action;
+use gossip_net::transport::connection_pool::Action;
 
 use super::world::{AUTO, MILLISECOND, SECOND, TCP, UDP, World, address};
 

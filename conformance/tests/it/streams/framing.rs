@@ -1,7 +1,7 @@
 //! The stream format.
 
 use conformance::{corpus, fuzz};
-use gossip_net::connection_pool::{
+use gossip_net::transport::connection_pool::{
     CloseReason, Decoder, Frame, MAX_PAYLOAD_BYTES, Preamble, StreamError, preamble,
 };
 

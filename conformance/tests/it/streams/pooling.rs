@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use gossip_core::{Command, Config, Key, Node, QueryId, Targets, Value};
-use gossip_net::connection_pool::{CloseReason, preamble};
+use gossip_net::transport::connection_pool::{CloseReason, preamble};
 
 use super::world::{MILLISECOND, SECOND, TCP, World, address};
 

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use gossip_core::{Command, Config, Event, Identity, Instant, Key, Node, UnixTime, Value};
-use gossip_net::connection_pool::{
+use gossip_net::transport::connection_pool::{
     Action, CloseReason, ConnectionId, Mode, Options, Pool, Route, StreamLimits, StreamStatistics,
 };
 

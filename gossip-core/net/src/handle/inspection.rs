@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use super::Handle;
-use crate::{
-    Command, CommandError, Durations, Faults, Key, Metrics, Node, Subscription, TransportStats,
-};
+use crate::{Command, CommandError, Durations, Faults, Key, Metrics, Node, Subscription, TransportStats};
+
 
 /// # Monitoring
 ///
@@ -18,7 +17,7 @@ impl Handle {
     #[must_use]
     #[doc(alias = "metrics_text", alias = "exposition")]
     pub fn prometheus(&self) -> String {
-        gossip_core::host::metrics::exposition(&self.metric_list())
+        crate::metrics::exposition(&self.metric_list())
     }
 
     /// The metrics of [`Handle::prometheus`] as data, for a registry such as the `metrics` crate,

@@ -3,10 +3,13 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use gossip_core::host::{DeserializeOwned, Serialize};
+use serde::de::DeserializeOwned;
+use serde::Serialize;
 
 use super::Handle;
 use crate::{Command, JsonError, Key, NodeId, RequestError, SendError, Server, Value, WriteError};
+
+
 
 fn encode<T: Serialize + ?Sized>(document: &T) -> Result<Value, SendError> {
     Value::from_json(document).map_err(|error| SendError::Encode(error.to_string()))

@@ -5,10 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::Handle;
-use crate::{
-    Command, CommandError, HandOver, LeaveError, Name, Node, NodeId, NotReady, Readiness,
-    SpawnError,
-};
+use crate::{Command, CommandError, HandOver, LeaveError, Name, Node, NodeId, NotReady, Readiness, SpawnError};
+
 
 /// # Joining
 ///

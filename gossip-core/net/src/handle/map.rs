@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::Handle;
 use crate::{AtomicBatch, Command, CommandError, Key, MapView, NotReplicated};
 
+
 /// # The shared map
 ///
 /// Read, write and watch keys through [`map`](Self::map). Batches, prefix deletion and the

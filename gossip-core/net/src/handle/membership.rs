@@ -5,10 +5,9 @@ use std::time::Duration;
 use gossip_core::Coordinate;
 
 use super::Handle;
-use crate::{
-    Admission, Command, CommandError, Key, MemberFilter, MemberSnapshot, MemberWatch, NoAgreement,
-    NodeId, Placement, Ring, RingWatch, StateView, Value, WriteError,
-};
+use crate::{Admission, Command, CommandError, Key, MemberFilter, MemberSnapshot, MemberWatch, NoAgreement, NodeId, Placement, Ring, RingWatch, StateView, Value, WriteError};
+
+
 
 /// # Members and attributes
 impl Handle {

@@ -5,10 +5,9 @@ use std::time::Duration;
 use gossip_core::AnswerToken;
 
 use super::Handle;
-use crate::{
-    Answers, Command, Key, KeyError, Messages, NodeId, Queries, RequestError, SendError,
-    Subscription, Targets, Value, WriteError,
-};
+use crate::{Answers, Command, Key, KeyError, Messages, NodeId, Queries, RequestError, SendError, Subscription, Targets, Value, WriteError};
+
+
 
 /// # Requests and messages
 ///

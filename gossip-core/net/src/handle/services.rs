@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::Handle;
 use crate::{RequestError, Server, Value, WriteError};
 
+
 /// # Services
 ///
 /// The members that serve a topic share its keys, and a call goes to the owner of its key.

@@ -4,7 +4,7 @@ use std::string::{String, ToString};
 
 use super::storing::{Records, keep, put, read};
 use super::*;
-use crate::adapter::{self, SpawnError};
+use crate::hosting::NodeSetup;
 use crate::{RestoreError, SecretKey, SeedList, StoreSummary};
 
 /// Node `a` is at port 1, and its peer at port 2.
@@ -23,11 +23,28 @@ fn texts(seeds: &[&str]) -> Vec<String> {
     seeds.iter().map(ToString::to_string).collect()
 }
 
-fn settings(keys: &[u8], seeds: &[&str]) -> adapter::Config {
-    let mut settings = adapter::Config::new("a", address(1));
-    settings.node = config(|config| config.keys = keys.iter().copied().map(key).collect());
-    settings.seeds = texts(seeds);
-    settings
+/// What an adapter knows of node `a`.
+#[derive(Clone)]
+struct Settings {
+    node: Config,
+    bind: SocketAddr,
+    seeds: Vec<String>,
+}
+
+impl Settings {
+    fn restore(&self, random: [u8; 32], records: &Records) -> Result<Node, RestoreError> {
+        let identity = Identity::bound("a", self.bind, None).unwrap();
+        let seeds = SeedList::parse(&self.node.seeds, &self.seeds).unwrap();
+        NodeSetup::new(self.node.clone(), identity, self.bind, seeds).restore(random, WALL, records)
+    }
+}
+
+fn settings(keys: &[u8], seeds: &[&str]) -> Settings {
+    Settings {
+        node: config(|config| config.keys = keys.iter().copied().map(key).collect()),
+        bind: address(1),
+        seeds: texts(seeds),
+    }
 }
 
 /// Node `a` with its store, and a peer that calls it.
@@ -38,8 +55,8 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn start(records: Records, settings: &adapter::Config, peer_key: u8) -> Self {
-        let a = settings.restore(settings.bind, [2; 32], WALL, &records);
+    fn start(records: Records, settings: &Settings, peer_key: u8) -> Self {
+        let a = settings.restore([2; 32], &records);
         let b = node_with("b", 2, |config| {
             config.keys = [key(peer_key)].into();
             config.seeds = [settings.bind].into();
@@ -103,10 +120,10 @@ impl Cluster {
         self.starts_with(&settings(keys, seeds))
     }
 
-    fn starts_with(&self, settings: &adapter::Config) -> bool {
-        match settings.restore(settings.bind, [3; 32], WALL, &self.records) {
+    fn starts_with(&self, settings: &Settings) -> bool {
+        match settings.restore([3; 32], &self.records) {
             Ok(_) => true,
-            Err(SpawnError::Restore(RestoreError::OtherCluster { .. })) => false,
+            Err(RestoreError::OtherCluster { .. }) => false,
             Err(error) => panic!("{error}"),
         }
     }

@@ -198,16 +198,3 @@ fn the_capability_keeps_its_version_and_cannot_change_once_sent() {
     play(core::slice::from_mut(&mut started), 0, 2000);
     assert!(!started.enable_large_datagrams());
 }
-
-#[cfg(feature = "json")]
-#[test]
-fn a_size_in_a_configuration_file_turns_large_datagrams_off() {
-    let allows = |json| {
-        serde_json::from_str::<Config>(json)
-            .unwrap()
-            .allows_large_datagrams()
-    };
-    assert!(allows("{}"));
-    assert!(!allows(r#"{"max_datagram": 1400}"#));
-    assert!(allows(r#"{"max_datagram": 1400, "large_datagrams": true}"#));
-}

@@ -45,8 +45,10 @@ use crate::context::{Env, Members, QueryOutgoing, QueryResponse};
 use crate::wire::datagram::{Encoder, Space};
 use crate::wire::message::Message;
 pub(crate) use deferred::Deferred;
-#[cfg(feature = "std")]
-pub(crate) use requester::{Budget, NoAnswer};
+#[cfg(feature = "unstable-hosting")]
+pub(crate) use requester::Budget;
+#[cfg(feature = "unstable-hosting")]
+pub use requester::NoAnswer;
 pub(crate) use requester::{NewQuery, Report, Requester};
 pub(crate) use responder::{Access, Reply, Responder};
 

@@ -93,14 +93,17 @@ pub(crate) enum Report {
 
 /// The reason why a target has not answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NoAnswer {
+#[cfg_attr(not(feature = "unstable-hosting"), allow(unreachable_pub, reason = "exported by `hosting`"))]
+pub enum NoAnswer {
     /// It was not asked, because it was not up.
     NotUp,
     /// It has refused the request, and will never serve it.
     Refused,
+    /// Its answer has not arrived in time.
     TimedOut,
     /// It went down, left or restarted after it was asked.
     MemberLost,
+    /// Its answer exceeds the size limit.
     AnswerTooLarge,
     /// The request or its answer was lost, and the target could not tell a repetition from a new one,
     /// or has discarded the answer.

@@ -5,7 +5,7 @@ use std::io;
 
 use gossip_mio::SpawnError;
 use gossip_mio::gossip_core::CommandError;
-use gossip_mio::gossip_core::adapter::AdvertiseError;
+use gossip_net::AdvertiseError;
 
 /// Why the program exits unsuccessfully. Each message says how to fix the problem.
 #[derive(Debug)]

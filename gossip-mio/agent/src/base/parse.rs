@@ -36,7 +36,7 @@ pub(crate) fn range(text: &str) -> Result<AddressRange, String> {
 
 /// A duration with a unit.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    gossip_core::parse_duration(text)
+    gossip_net::internal::config_file::parse_duration(text)
         .ok_or_else(|| "expected a duration with a unit, like 500ms, 1s or 1m".to_owned())
 }
 

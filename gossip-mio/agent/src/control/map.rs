@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use gossip_mio::gossip_core::adapter::read_bounded_page;
+use gossip_net::internal::read_bounded_page;
 use gossip_mio::gossip_core::map::Reading;
 use gossip_mio::gossip_core::{self, Key, MAX_VALUE, Node};
 

@@ -2,8 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
-pub(super) use gossip_mio::gossip_core::host::metrics::exposition;
-use gossip_mio::gossip_core::host::metrics::{Metric, count, float, merged};
+pub(super) use gossip_net::internal::exposition;
+use gossip_net::Metric;
+use gossip_net::internal::{count, float, merged};
 
 use super::Control;
 use crate::api::Timed;

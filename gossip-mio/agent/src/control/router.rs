@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use gossip_mio::NotStored;
-use gossip_mio::gossip_core::host::complete;
+use gossip_net::internal::complete;
 use gossip_mio::gossip_core::{
     self, Command, CommandError, Key, MAX_MAP_VALUE, Name, Node, NodeId, Policy, QueryId,
 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use gossip_mio::gossip_core::host::metrics::beyond_grace;
+use gossip_net::internal::beyond_grace;
 use gossip_mio::gossip_core::{Capability, Name, Node, Status as MemberStatus};
 
 use super::Control;

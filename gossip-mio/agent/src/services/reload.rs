@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use gossip_mio::Handle;
-use gossip_mio::gossip_core::adapter::MemberFilter;
+use gossip_net::MemberFilter;
 use gossip_mio::gossip_core::{Admission, Command, Key, Value};
 
 use crate::base::failure::Failure;

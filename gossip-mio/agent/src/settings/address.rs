@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use gossip_mio::Config;
-use gossip_mio::gossip_core::config_file::DEFAULT_PORT;
+use gossip_net::internal::config_file::DEFAULT_PORT;
 
 use crate::base::parse;
 

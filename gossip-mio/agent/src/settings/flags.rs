@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, Command, FromArgMatches};
 use gossip_mio::TransportKind;
-use gossip_mio::gossip_core::config_file::Advertise;
+use gossip_net::internal::config_file::Advertise;
 use gossip_mio::gossip_core::{AddressRange, Compression, Encryption, Key, Name, Value};
 
 use super::environment::Environment;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use gossip_mio::gossip_core::config_file::value::{path, plain};
+use gossip_net::internal::config_file::value::{path, plain};
 use serde::{Deserialize, Serialize};
 
 use super::token::{self, TokenFile};

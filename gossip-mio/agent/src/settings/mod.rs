@@ -28,8 +28,8 @@ use std::path::Path;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-use gossip_mio::gossip_core::config_file::value::{choice, path, plain, table};
-use gossip_mio::gossip_core::config_file::{ConfigFile, Incomplete, ProtocolTable};
+use gossip_net::internal::config_file::value::{choice, path, plain, table};
+use gossip_net::internal::config_file::{ConfigFile, Incomplete, ProtocolTable};
 use gossip_mio::gossip_core::{self, Encryption, Key, Name, Preset, Value};
 use gossip_mio::{Config, SpawnError, Store, TlsError, TransportKind};
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,6 @@
 //! The settings that protect a cluster. An agent that was asked for one never runs without it.
 
-use gossip_mio::gossip_core::config_file::ConfigFile;
+use gossip_net::internal::config_file::ConfigFile;
 
 use super::{Settings, Sources};
 use crate::base::failure::Failure;

@@ -3,7 +3,7 @@
 use std::mem;
 use std::sync::LazyLock;
 
-use gossip_mio::gossip_core::config_file::{ConfigFile, ProtocolTable};
+use gossip_net::internal::config_file::{ConfigFile, ProtocolTable};
 use serde::de::DeserializeOwned;
 use serde_path_to_error::Segment;
 use toml::{Table, Value};

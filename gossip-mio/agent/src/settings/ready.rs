@@ -1,6 +1,6 @@
 //! The `[ready]` section of the config file.
 
-use gossip_mio::gossip_core::config_file::value::plain;
+use gossip_net::internal::config_file::value::plain;
 use serde::{Deserialize, Serialize};
 
 /// Additional readiness conditions: the `[ready]` section of the config file. By default, other

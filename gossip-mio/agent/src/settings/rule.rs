@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use gossip_mio::gossip_core::config_file::value::{list, plain, table};
+use gossip_net::internal::config_file::value::{list, plain, table};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use wildmatch::WildMatch;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use gossip_mio::gossip_core::config_file::TlsTable;
+use gossip_net::internal::config_file::TlsTable;
 use gossip_mio::{Config, SpawnError, Tls};
 
 /// The TLS flags.

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use gossip_mio::SpawnError;
 use gossip_mio::gossip_core::Name;
-use gossip_mio::gossip_core::config_file::TlsTable;
+use gossip_net::internal::config_file::TlsTable;
 
 use super::warnings::PATH_KEYS;
 use super::{Settings, address};

@@ -6,10 +6,10 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
 
-use gossip_mio::gossip_core::adapter::{StreamStatistics, TransportKind};
+use gossip_net::{StreamStatistics, TransportKind};
 use gossip_mio::gossip_core::{Command, Compression, Event, Key, Status, Value};
 use gossip_mio::{Config, Events, Handle, SpawnError, spawn};
-use gossip_net::connection_pool::{MAX_PAYLOAD_BYTES, encode_datagram, preamble};
+use gossip_net::transport::connection_pool::{MAX_PAYLOAD_BYTES, encode_datagram, preamble};
 
 use super::{LIMIT, poll_until, wait_for};
 use TransportKind::{Auto, Tcp, Udp};

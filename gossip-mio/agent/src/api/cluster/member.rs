@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 
-use gossip_mio::gossip_core::host::metrics::float;
+use gossip_net::internal::float;
 use gossip_mio::gossip_core::{Key, MemberSnapshot, Name, NodeId, UnixTime};
 use serde::{Deserialize, Deserializer, Serialize};
 

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use conformance::testkit::Cluster;
-use gossip_mio::gossip_core::adapter::MemberFilter;
+use gossip_net::MemberFilter;
 use gossip_mio::gossip_core::{Admission, Command, MemberSnapshot, Status};
 use serde_json::json;
 

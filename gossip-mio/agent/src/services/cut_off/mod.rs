@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use gossip_mio::gossip_core::adapter::MemberFilter;
+use gossip_net::MemberFilter;
 use gossip_mio::gossip_core::{Command, MemberSnapshot, Name, NodeId};
 use gossip_mio::{Config, Handle};
 

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use conformance::testkit::{Cluster, SECOND};
-use gossip_mio::gossip_core::adapter::MemberFilter;
+use gossip_net::MemberFilter;
 use gossip_mio::gossip_core::{Command, MemberSnapshot, Status};
 
 use super::histories::{Dice, seeds};

@@ -6,7 +6,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use gossip_mio::gossip_core::host::Storage;
+use gossip_net::internal::Storage;
 use gossip_mio::gossip_core::{Capability, Config, Name, Node, NodeId, Status};
 
 use super::{Diagnosis, lock};

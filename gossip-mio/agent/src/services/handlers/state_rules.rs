@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use std::{mem, thread};
 
 use gossip_mio::NoEvent;
-use gossip_mio::gossip_core::adapter::MemberFilter;
+use gossip_net::MemberFilter;
 
 use super::process::Stdout;
 use super::{Context, Handlers, Lane};

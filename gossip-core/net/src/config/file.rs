@@ -1,0 +1,19 @@
+//! The file form of the configuration. The agent uses it too, and adds its own sections.
+//!
+//! Every table is a derived struct. `value` reads their fields, and `units` parses durations and
+//! sizes.
+
+mod root;
+mod node_tables;
+#[cfg_attr(not(feature = "encryption"), path = "file/no_secrets.rs")]
+mod secrets;
+mod sections;
+#[cfg(test)]
+mod tests;
+mod units;
+pub mod value;
+
+pub use root::{ConfigFile, Incomplete};
+pub use node_tables::{AdmitTable, ProtocolTable};
+pub use sections::{Advertise, DEFAULT_PORT, EncryptionTable, TlsTable};
+pub use units::parse_duration;

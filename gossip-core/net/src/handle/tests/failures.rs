@@ -1,0 +1,57 @@
+//! How a node ends after a panic, and after its last owner is dropped.
+
+use std::panic::catch_unwind;
+
+use gossip_core::Standing;
+
+use super::*;
+
+
+#[test]
+fn a_panic_during_a_command_stops_the_node() {
+    thread_local! {
+        static IS_BROKEN: Cell<bool> = const { Cell::new(false) };
+    }
+    let wall = || {
+        assert!(!IS_BROKEN.take(), "under the lock");
+        (CLOCK.wall)()
+    };
+    let config = Config::new("a", "10.0.0.1:7946".parse().unwrap());
+    let (clock, network) = (Arc::new(ManualClock { wall, ..CLOCK }), Box::new(NoNames));
+    let (host, _, mut driver) = start(&config, config.bind, [1; 32], clock, network, None).unwrap();
+    let wakeups = Arc::default();
+    turn(&mut driver);
+    assert!(driver.poll_work(&probe(&host, &wakeups)).is_pending());
+    IS_BROKEN.set(true);
+    assert!(catch_unwind(|| host.command(put())).is_err());
+    assert_eq!(wakeups.load(SeqCst), 1);
+    assert_eq!(host.command(put()), Err(CommandError::Stopped));
+    assert_eq!(turn(&mut driver), Next::Exit);
+    driver.finish(Ok(()));
+    let joined = poll(pin!(host.join()), Waker::noop().clone());
+    assert!(matches!(joined, Poll::Ready(Err(_))));
+}
+
+#[test]
+fn a_consumer_that_is_dropped_by_an_unrelated_panic_does_not_stop_the_node() {
+    let (host, _events, _driver) = joining(None);
+    let task = || {
+        let _subscription = host.subscribe();
+        panic!("in the application");
+    };
+    assert!(catch_unwind(task).is_err());
+    assert!(host.is_running());
+}
+
+#[test]
+fn a_leave_finishes_after_the_last_owner_is_dropped() {
+    let (owner, events, mut driver) = joining(None);
+    let host = Host::clone(&owner);
+    owner.command(Command::Leave).unwrap();
+    drop((owner, events));
+    while let Next::Wait(timeout) = turn(&mut driver) {
+        ELAPSED.set(ELAPSED.get() + timeout.unwrap());
+    }
+    assert_eq!(host.read(Node::standing), Standing::Left);
+    assert!(driver.is_running(), "the last datagrams are still sent");
+}

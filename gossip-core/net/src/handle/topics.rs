@@ -1,0 +1,5 @@
+//! Calls, and the receivers of a topic's requests and messages.
+
+pub(crate) mod calls;
+pub(crate) mod messages;
+pub(crate) mod server;

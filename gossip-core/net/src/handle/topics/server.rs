@@ -1,0 +1,188 @@
+//! Serving a topic: its requests, and the node's place in its ring.
+
+use std::fmt::Display;
+use std::pin::Pin;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll, ready};
+
+use futures_core::Stream;
+use gossip_core::{NodeId, Key, MAX_KEY, Value, AnswerToken};
+use gossip_core::hosting::OFFER_PREFIX;
+
+use crate::handle::watches::blocking::iterable;
+use crate::host::requests::reply::{encode_error, encode_value};
+use crate::handle::watches::sources::Queries;
+use crate::host::state::Host;
+use crate::api::placement::offer_attribute;
+use crate::api::write_error::WriteError;
+
+
+
+/// Decodes a request, or says why it is invalid.
+type Decode<T> = fn(Value) -> Result<T, String>;
+
+/// The requests of a topic that this node serves. See `Handle::serve`.
+///
+/// The node is in the topic's ring until this is dropped. Requests that are still unread then, or
+/// that arrive later, are refused, so that their callers turn to the next owner.
+///
+/// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
+/// node running, and ends when the node stops. It skips the requests whose callers have given up.
+#[derive(Debug)]
+#[must_use = "the node serves the topic only until this is dropped"]
+pub struct Server<T = Value> {
+    host: Host,
+    topic: Key,
+    attribute: Key,
+    queries: Queries,
+    decode: Decode<T>,
+}
+
+impl<T> Server<T> {
+    /// Sets this node's share of the topic's keys, relative to the other servers. It starts at 1.
+    /// With 0, the node owns no key, but still serves the requests that reach it.
+    ///
+    /// # Errors
+    /// [`WriteError`] if the node is leaving or has stopped, or its attributes are full.
+    pub fn set_weight(&self, weight: u8) -> Result<(), WriteError> {
+        self.host.lock().set_offer_weight(&self.attribute, weight)
+    }
+}
+
+impl<T> Stream for Server<T> {
+    type Item = Request<T>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Request<T>>> {
+        while let Some(query) = ready!(Pin::new(&mut self.queries).poll_next(cx)) {
+            let reply = Reply {
+                host: self.host.clone(),
+                token: query.token,
+                is_sent: AtomicBool::new(false),
+            };
+            match (self.decode)(query.payload) {
+                Ok(payload) => {
+                    return Poll::Ready(Some(Request {
+                        from: query.from,
+                        payload,
+                        deadline: query.deadline,
+                        reply,
+                    }));
+                }
+                Err(reason) => reply.send(encode_error(&reason)),
+            }
+        }
+        Poll::Ready(None)
+    }
+}
+
+iterable!(Server<T>, T);
+
+impl<T> Drop for Server<T> {
+    fn drop(&mut self) {
+        let state = &mut *self.host.lock();
+        state.remove_offer(&self.attribute);
+        let now = state.now();
+        state
+            .router
+            .withdraw(now, &mut state.node, self.topic.clone());
+    }
+}
+
+/// A request from a [`Server`]. It can move to another task or thread.
+///
+/// Only its first answer counts. If it is dropped without one, its caller gets
+/// [`RequestError::Failed`](crate::api::items::RequestError::Failed). So does the caller of a handler
+/// that panics.
+#[derive(Debug)]
+pub struct Request<T = Value> {
+    /// The caller.
+    pub from: NodeId,
+    /// What it has sent.
+    pub payload: T,
+    /// When it stops waiting, as in [`Query::deadline`](crate::api::items::Query::deadline).
+    pub deadline: std::time::Instant,
+    reply: Reply,
+}
+
+impl<T> Request<T> {
+    /// Answers with a value. One that is too large fails the call with `AnswerTooLarge`.
+    pub fn reply(&self, answer: impl Into<Vec<u8>>) {
+        self.reply.send(encode_value(answer.into()));
+    }
+
+    /// Answers with a document as JSON. One that has no JSON form fails the call.
+    #[cfg(feature = "json")]
+    pub fn reply_json<A: serde::Serialize + ?Sized>(&self, answer: &A) {
+        match Value::from_json(answer) {
+            Ok(answer) => self.reply(answer),
+            Err(error) => self.fail(error),
+        }
+    }
+
+    /// Answers with an error. The caller gets the first 256 bytes of its text, as
+    /// [`RequestError::Failed`](crate::api::items::RequestError::Failed).
+    pub fn fail(&self, error: impl Display) {
+        self.reply.send(encode_error(&error.to_string()));
+    }
+}
+
+/// The duty to answer a request once.
+#[derive(Debug)]
+struct Reply {
+    host: Host,
+    token: AnswerToken,
+    is_sent: AtomicBool,
+}
+
+impl Reply {
+    fn send(&self, answer: Vec<u8>) {
+        if !self.is_sent.swap(true, Relaxed) {
+            // The caller has given up, or learns of the failure. The handler can change neither.
+            let _ = self.host.send_reply(self.token, answer);
+        }
+    }
+}
+
+impl Drop for Reply {
+    fn drop(&mut self) {
+        if !*self.is_sent.get_mut() {
+            self.send(encode_error(
+                "the handler dropped the request without an answer",
+            ));
+        }
+    }
+}
+
+/// Checks the name of a topic that is served.
+fn parse_topic(topic: &str) -> Result<(Key, Key), WriteError> {
+    let max = MAX_KEY.saturating_sub(OFFER_PREFIX.len());
+    if topic.len() > max {
+        return Err(WriteError::TopicTooLong { max });
+    }
+    Ok((Key::new(topic)?, Key::new(&offer_attribute(topic))?))
+}
+
+impl Host {
+    /// Serves a topic, whose requests `decode` reads.
+    ///
+    /// # Errors
+    /// The topic is invalid, or the node cannot set its attribute.
+    pub fn serve<T>(
+        &self,
+        topic: &str,
+        decode: fn(Value) -> Result<T, String>,
+    ) -> Result<Server<T>, WriteError> {
+        let (topic, attribute) = parse_topic(topic)?;
+        // The receiver comes first, so that it gets the first request.
+        let queries = self.queries(topic.as_str())?;
+        self.lock().add_offer(&attribute)?;
+        Ok(Server {
+            host: self.clone(),
+            topic,
+            attribute,
+            queries,
+            decode,
+        })
+    }
+}

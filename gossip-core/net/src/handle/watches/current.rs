@@ -1,0 +1,99 @@
+//! The current value of a watch.
+//!
+//! No task follows the watch. Its waker sets a flag, and the next reader applies the change.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Wake, Context, Poll, Waker};
+use std::fmt;
+use std::pin::Pin;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
+
+use futures_core::Stream;
+
+
+/// The current value of a watch, from its `into_current`. Clones share it, and any task or thread
+/// can read it.
+///
+/// It does not keep the node running. Once the node has stopped, it keeps its last value.
+#[doc(alias = "borrow", alias = "latest")]
+pub struct Current<T>(Arc<Mutex<Follower<T>>>);
+
+/// Polls a watch, and applies its item to a value. `None` means that the watch has ended.
+type Step<T> = dyn FnMut(&mut Context<'_>, &mut Arc<T>) -> Poll<Option<()>> + Send;
+
+struct Follower<T> {
+    value: Arc<T>,
+    is_stale: Arc<Flag>,
+    step: Box<Step<T>>,
+}
+
+struct Flag(AtomicBool);
+
+impl Wake for Flag {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, SeqCst);
+    }
+}
+
+impl<T: 'static> Current<T> {
+    /// Follows a watch each of whose items brings the value up to date.
+    pub(crate) fn new<S>(mut watch: S, value: T, apply: fn(&mut Arc<T>, S::Item)) -> Self
+    where
+        S: Stream + Unpin + Send + 'static,
+    {
+        let current = Self(Arc::new(Mutex::new(Follower {
+            value: Arc::new(value),
+            is_stale: Arc::new(Flag(AtomicBool::new(true))),
+            step: Box::new(move |cx, value| {
+                let polled = Pin::new(&mut watch).poll_next(cx);
+                polled.map(|item| item.map(|item| apply(value, item)))
+            }),
+        })));
+        // The first item is the largest, so no later reader should pay for it.
+        drop(current.get());
+        current
+    }
+
+    /// Follows a watch whose items are the values.
+    pub(crate) fn of_latest<S>(watch: S, value: T) -> Self
+    where
+        S: Stream<Item = T> + Unpin + Send + 'static,
+    {
+        Self::new(watch, value, |value, item| *value = Arc::new(item))
+    }
+}
+
+impl<T> Current<T> {
+    /// The value, which includes this node's own writes. The result does not change afterwards.
+    ///
+    /// While nothing changes, this only clones an [`Arc`]. The first call after a change locks the
+    /// node to fetch it, so calling it inside `Handle::read` deadlocks.
+    #[must_use]
+    pub fn get(&self) -> Arc<T> {
+        let follower = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        // A watch that assembles a large item in steps wakes itself after each.
+        while follower.is_stale.0.swap(false, SeqCst) {
+            let waker = Waker::from(Arc::clone(&follower.is_stale));
+            let polled = (follower.step)(&mut Context::from_waker(&waker), &mut follower.value);
+            if polled == Poll::Ready(Some(())) {
+                // The waker is not registered now. Polling again could chase a busy writer.
+                waker.wake();
+                break;
+            }
+        }
+        Arc::clone(&follower.value)
+    }
+}
+
+impl<T> Clone for Current<T> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<T> fmt::Debug for Current<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Current").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,219 @@
+//! Decides when the view of a membership watch has changed.
+//!
+//! A view is summarised by the sum of its members' keyed hashes. A watch is due while that sum
+//! differs from the one that it last yielded, so a change that is undone in time wakes nothing.
+//! An unchanged member table costs O(ring neighbours) per turn. In a changed one, only the changed
+//! members are hashed again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
+
+use gossip_core::hosting::{HostedMembers};
+use gossip_core::{Generation, NodeId, Member, MemberSnapshot, Node, Status};
+use gossip_core::hosting::MembersRevision;
+use gossip_core::placement::Site;
+
+use super::waiters::{WaiterId, Waiters};
+use crate::api::items::MemberFilter;
+use crate::api::placement::Placement;
+
+
+#[derive(Debug, Default)]
+pub(crate) struct MemberViews {
+    views: BTreeMap<WaiterId, View>,
+    /// The revision that `members` and the views reflect. `None` while there are no views.
+    revision: Option<MembersRevision>,
+    members: BTreeMap<NodeId, MemberVersion>,
+    hasher: RandomState,
+}
+
+/// A member's generation, log version and status. Nothing visible changes unless these do.
+type MemberVersion = (Generation, u64, Status);
+
+/// What a view shows.
+#[derive(Debug)]
+pub(crate) enum Selection {
+    Members(MemberFilter),
+    Sites(Placement),
+}
+
+#[derive(Debug)]
+struct View {
+    selection: Selection,
+    /// The hash of each selected member.
+    hashes: BTreeMap<NodeId, u64>,
+    sum: u64,
+    /// The sum when the view was last yielded.
+    yielded: Option<u64>,
+    /// The members that have changed since the changes were last taken. `None` means any.
+    changed: Option<BTreeSet<NodeId>>,
+}
+
+/// How a view differs from the one that its watch last took.
+pub(crate) enum ViewChanges {
+    All(Vec<MemberSnapshot>),
+    /// `None` if the member is no longer selected.
+    Some(Vec<(NodeId, Option<MemberSnapshot>)>),
+}
+
+impl MemberViews {
+    pub(crate) fn add(
+        &mut self,
+        node: &Node,
+        id: WaiterId,
+        selection: Selection,
+        waiters: &mut Waiters,
+    ) {
+        let mut view = View {
+            selection,
+            hashes: BTreeMap::new(),
+            sum: 0,
+            yielded: None,
+            changed: None,
+        };
+        for member in node.members() {
+            view.update(&member, &self.hasher, &mut None);
+        }
+        self.views.insert(id, view);
+        self.refresh(node, waiters);
+    }
+
+    /// Makes a watch yield its view again.
+    pub(crate) fn repeat(&mut self, id: WaiterId) {
+        if let Some(view) = self.views.get_mut(&id) {
+            view.yielded = None;
+        }
+    }
+
+    pub(crate) fn remove(&mut self, id: WaiterId) {
+        self.views.remove(&id);
+        if self.views.is_empty() {
+            self.revision = None;
+            self.members.clear();
+        }
+    }
+
+    /// Brings the views up to date, and wakes the watches whose view has changed.
+    pub(crate) fn refresh(&mut self, node: &Node, waiters: &mut Waiters) {
+        if self.views.is_empty() {
+            return;
+        }
+        let revision = node.members_revision();
+        if self.revision.as_ref() == Some(&revision) {
+            return;
+        }
+        let changed = (self.revision.take()).and_then(|it| node.members_between(&it, &revision));
+        self.revision = Some(revision);
+        let changed = changed.unwrap_or_else(|| {
+            let current = node.members().map(|member| member.id());
+            self.members.keys().copied().chain(current).collect()
+        });
+        for id in changed {
+            self.update(node, id);
+        }
+        for (id, view) in &self.views {
+            if view.yielded != Some(view.sum) {
+                waiters.wake_one(*id);
+            }
+        }
+    }
+
+    fn update(&mut self, node: &Node, id: NodeId) {
+        let Some(member) = node.member(id) else {
+            self.members.remove(&id);
+            self.views.values_mut().for_each(|view| view.set(id, None));
+            return;
+        };
+        let version = (member.generation(), member.frontier(), member.status());
+        if self.members.insert(id, version) != Some(version) {
+            let mut whole = None;
+            for view in self.views.values_mut() {
+                view.update(&member, &self.hasher, &mut whole);
+            }
+        }
+    }
+
+    /// Like [`Self::take`], but copies only the members that may have changed, as far as it knows them.
+    pub(crate) fn take_changes(&mut self, node: &Node, id: WaiterId) -> Option<ViewChanges> {
+        self.take_view(id)?;
+        let view = self.views.get_mut(&id)?;
+        let Some(changed) = view.changed.replace(BTreeSet::new()) else {
+            let members = view.members(node).map(|member| member.snapshot());
+            return Some(ViewChanges::All(members.collect()));
+        };
+        let changes = changed.into_iter().map(|id| {
+            let member = node.member(id).filter(|_| view.hashes.contains_key(&id));
+            (id, member.map(|it| it.snapshot()))
+        });
+        Some(ViewChanges::Some(changes.collect()))
+    }
+
+    /// The members of a watch's view, if that differs from the one that the watch last took.
+    pub(crate) fn take(&mut self, node: &Node, id: WaiterId) -> Option<Vec<MemberSnapshot>> {
+        let view = self.take_view(id)?;
+        Some(view.members(node).map(|member| member.snapshot()).collect())
+    }
+
+    /// Like [`Self::take`], for the sites of a ring.
+    pub(crate) fn take_sites(&mut self, node: &Node, id: WaiterId) -> Option<Vec<Site>> {
+        let view = self.take_view(id)?;
+        let Selection::Sites(placement) = &view.selection else {
+            return None;
+        };
+        Some(
+            view.members(node)
+                .filter_map(|it| placement.site_of(&it))
+                .collect(),
+        )
+    }
+
+    fn take_view(&mut self, id: WaiterId) -> Option<&View> {
+        let view = self.views.get_mut(&id)?;
+        let has_changed = view.yielded.replace(view.sum) != Some(view.sum);
+        has_changed.then_some(&*view)
+    }
+}
+
+impl View {
+    fn members<'a>(&'a self, node: &'a Node) -> impl Iterator<Item = Member<'a>> {
+        self.hashes.keys().filter_map(|id| node.member(*id))
+    }
+
+    /// `whole` keeps the member's [`hash`] for the next view.
+    fn update(&mut self, member: &Member<'_>, hasher: &RandomState, whole: &mut Option<u64>) {
+        let hash = match &self.selection {
+            Selection::Members(filter) if filter.matches(member) => {
+                Some(*whole.get_or_insert_with(|| hash(hasher, member)))
+            }
+            Selection::Members(_) => None,
+            Selection::Sites(placement) => placement.site_of(member).map(|it| hasher.hash_one(it)),
+        };
+        self.set(member.id(), hash);
+    }
+
+    fn set(&mut self, id: NodeId, hash: Option<u64>) {
+        let old = match hash {
+            Some(hash) => self.hashes.insert(id, hash),
+            None => self.hashes.remove(&id),
+        };
+        if old != hash
+            && let Some(changed) = &mut self.changed
+        {
+            changed.insert(id);
+            // Members that come and go must not accumulate while the consumer is stalled.
+            if changed.len() > self.hashes.len() {
+                self.changed = None;
+            }
+        }
+        self.sum = (self.sum.wrapping_sub(old.unwrap_or(0))).wrapping_add(hash.unwrap_or(0));
+    }
+}
+
+/// Hashes what a watch reacts to. Heartbeats, votes, broadcasts and the order of the attributes are
+/// left out.
+fn hash(hasher: &RandomState, member: &Member<'_>) -> u64 {
+    let id = member.id();
+    let own = hasher.hash_one((id, member.generation(), member.status(), member.address()));
+    let attributes = member.attributes().map(|it| hasher.hash_one((id, it)));
+    attributes.fold(own, u64::wrapping_add)
+}

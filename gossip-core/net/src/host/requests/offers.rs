@@ -1,0 +1,137 @@
+//! The attributes by which a node offers the topics that it serves.
+//!
+//! # Invariants
+//!
+//! - An offer exists while its topic has a [`Server`](crate::handle::topics::server::Server). A store never restores one.
+//! - Its weight is 0 while the node is not ready, so that it owns no key with an incomplete map.
+
+use std::collections::BTreeMap;
+
+use gossip_core::{Command, CommandError, Key, Value, Instant, Node, Readiness};
+use gossip_core::hosting::OFFER_PREFIX;
+
+use super::router::Router;
+use crate::host::state::State;
+use crate::api::write_error::WriteError;
+
+
+#[derive(Debug, Default)]
+pub(crate) struct Offers {
+    by_attribute: BTreeMap<Key, Offer>,
+    /// Whether the offers are advertised with their weights.
+    is_released: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Offer {
+    servers: usize,
+    weight: u8,
+}
+
+/// Withdraws the offers of an earlier process, before the node sends anything.
+pub(crate) fn withdraw_restored(node: &mut Node, router: &mut Router) {
+    let attributes = node.member(node.id()).map(|own| own.attributes());
+    let offers = attributes
+        .into_iter()
+        .flatten()
+        .filter(|(key, _)| key.starts_with(OFFER_PREFIX));
+    let keys: Vec<Key> = offers.filter_map(|(key, _)| Key::new(key).ok()).collect();
+    for key in keys {
+        if let Some(Ok(topic)) = key.as_str().strip_prefix(OFFER_PREFIX).map(Key::new) {
+            router.withdraw(Instant::ORIGIN, node, topic);
+        }
+        // A new node accepts every removal.
+        let _ = node.handle_command(Instant::ORIGIN, Command::Unset { key });
+    }
+}
+
+/// Refuses a command of the application that changes an offer.
+pub(crate) fn check_command(command: &Command) -> Result<(), CommandError> {
+    let is_offer = |key: &Key| key.as_str().starts_with(OFFER_PREFIX);
+    let changes_offer = match command {
+        Command::Set { key, .. } | Command::Unset { key } => is_offer(key),
+        Command::SetMany { changes } => changes.iter().any(|(key, _)| is_offer(key)),
+        _ => false,
+    };
+    if changes_offer {
+        return Err(CommandError::ReservedAttribute);
+    }
+    Ok(())
+}
+
+impl State {
+    /// Counts one more server for an offer, and advertises it.
+    pub(crate) fn add_offer(&mut self, attribute: &Key) -> Result<(), WriteError> {
+        let first = Offer {
+            servers: 0,
+            weight: 1,
+        };
+        let mut offer = self
+            .offers
+            .by_attribute
+            .get(attribute)
+            .copied()
+            .unwrap_or(first);
+        offer.servers = offer.servers.saturating_add(1);
+        self.release_offers();
+        self.advertise(attribute, offer.weight)?;
+        self.offers.by_attribute.insert(attribute.clone(), offer);
+        Ok(())
+    }
+
+    pub(crate) fn set_offer_weight(
+        &mut self,
+        attribute: &Key,
+        weight: u8,
+    ) -> Result<(), WriteError> {
+        self.advertise(attribute, weight)?;
+        if let Some(offer) = self.offers.by_attribute.get_mut(attribute) {
+            offer.weight = weight;
+        }
+        Ok(())
+    }
+
+    /// Counts one server less. The last one withdraws the offer.
+    pub(crate) fn remove_offer(&mut self, attribute: &Key) {
+        let Some(offer) = self.offers.by_attribute.get_mut(attribute) else {
+            return;
+        };
+        offer.servers = offer.servers.saturating_sub(1);
+        if offer.servers == 0 {
+            self.offers.by_attribute.remove(attribute);
+            let key = attribute.clone();
+            // Only a node that is leaving or has stopped refuses this, and it is in no ring.
+            let _ = self.command(Command::Unset { key });
+        }
+    }
+
+    /// Follows the node's readiness and the time, in each turn of the event loop.
+    pub(crate) fn review_offers(&mut self, now: Instant) {
+        self.router.forget_old_withdrawals(now);
+        if !self.offers.by_attribute.is_empty() {
+            self.release_offers();
+        }
+    }
+
+    /// Gives the offers their weights if the node has become ready, or takes them away.
+    fn release_offers(&mut self) {
+        let is_ready = self.node.readiness() == Readiness::Ready;
+        if self.offers.is_released == is_ready {
+            return;
+        }
+        self.offers.is_released = is_ready;
+        for (attribute, offer) in self.offers.by_attribute.clone() {
+            // The value keeps its length, so only a node that is leaving or has stopped refuses it.
+            let _ = self.advertise(&attribute, offer.weight);
+        }
+    }
+
+    fn advertise(&mut self, attribute: &Key, weight: u8) -> Result<(), WriteError> {
+        let mut text = weight.to_string();
+        if !self.offers.is_released {
+            text = "0".repeat(text.len());
+        }
+        let (key, value) = (attribute.clone(), Value::new(text)?);
+        Ok(self.command(Command::Set { key, value })?)
+    }
+}

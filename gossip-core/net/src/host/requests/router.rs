@@ -1,0 +1,416 @@
+//! Routes a node's events to subscriptions, open queries and query servers, and the
+//! outcomes of messages to their senders.
+//!
+//! While there is such a consumer, the node diverts its events and the router distributes them
+//! before the lock is released. Every consumer has its own queue, so none can delay another.
+//! Without such consumers, events go straight to the node's queue.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use siphasher::sip::SipHasher13;
+use gossip_core::hosting::{HostedEvents, HostedLifecycle, HostedMessages, HostedRequests};
+use gossip_core::{Event, MessageId, SendFailure, NodeId, Key, Value, AnswerToken, QueryId, Instant, Node};
+use gossip_core::logging::log;
+use gossip_core::hosting::EventQueue;
+
+use super::consumers::Consumers;
+use crate::host::leases::Leased;
+use super::reply::decode;
+use crate::host::waiters::{WaiterId, Waiters};
+use crate::api::items::{Answer, QueryOutcome, SendError};
+
+
+
+/// The maximum payload bytes in a subscription's queue.
+const MAX_SUBSCRIPTION_BYTES: usize = 16 << 20;
+
+/// The maximum number of unread queries per topic, each of which fits a datagram. It exceeds the
+/// number that a node keeps open, so those that are discarded have already timed out.
+const MAX_UNREAD_QUERIES: usize = 4096;
+
+/// The number of withdrawn topics that are remembered.
+const MAX_WITHDRAWN_TOPICS: usize = 1024;
+
+/// How long each is. Callers normally stop using it within a round trip.
+const WITHDRAWAL_TIME: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Default)]
+pub(crate) struct Router {
+    subscriptions: BTreeMap<WaiterId, EventQueue>,
+    /// The subscriptions that receive all events.
+    unfiltered: BTreeSet<WaiterId>,
+    /// Those that receive only the broadcasts of a topic.
+    listeners: Consumers,
+    /// Holds at most one answer per target.
+    open_queries: BTreeMap<QueryId, OpenQuery>,
+    topics: BTreeMap<Key, Topic>,
+    /// The topics whose `Server` was dropped, oldest first. Without a consumer of their own, their
+    /// queries are refused instead of becoming events.
+    withdrawn: VecDeque<(Key, Instant)>,
+    /// The queries of those topics that have yet to be refused.
+    refusals: Vec<AnswerToken>,
+    /// The receivers of direct messages.
+    receivers: Consumers,
+    sends: BTreeMap<MessageId, PendingSend>,
+    first_id: u64,
+    /// Whether the node's own event queue has lost its consumer.
+    is_queue_closed: bool,
+    /// Whether a consumer of all queries has come or gone since the node last learned the topics.
+    is_served_stale: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct OpenQuery {
+    consumer: WaiterId,
+    pub(crate) answers: VecDeque<Answer>,
+    pub(crate) outcome: QueryOutcome,
+    pub(crate) is_done: bool,
+    /// Why the query was never sent.
+    pub(crate) error: Option<SendError>,
+}
+
+#[derive(Debug)]
+struct PendingSend {
+    sender: WaiterId,
+    outcome: Option<Result<(), SendFailure>>,
+}
+
+/// The queries of one topic, and the servers that share them.
+#[derive(Debug, Default)]
+struct Topic {
+    servers: BTreeSet<WaiterId>,
+    queries: VecDeque<UnreadQuery>,
+}
+
+/// A query in a topic's queue, where it may expire.
+#[derive(Debug)]
+pub(crate) struct UnreadQuery {
+    pub(crate) from: NodeId,
+    pub(crate) token: AnswerToken,
+    pub(crate) topic: Key,
+    pub(crate) payload: Value,
+}
+
+impl Router {
+    /// `random` is the node's seed, so that a simulated run repeats exactly.
+    pub(crate) fn new(random: &[u8; 32]) -> Self {
+        Self {
+            first_id: SipHasher13::new().hash(random),
+            ..Self::default()
+        }
+    }
+
+    /// An id for a consumer's query or message. It is random, so that it cannot be expected to
+    /// equal one that the application chooses for a command.
+    pub(crate) const fn random_id(&self, consumer: WaiterId) -> u64 {
+        self.first_id.wrapping_add(consumer.0)
+    }
+
+    /// The consumer that has this [`random_id`](Self::random_id).
+    pub(crate) const fn consumer_of(&self, id: u64) -> WaiterId {
+        WaiterId(id.wrapping_sub(self.first_id))
+    }
+
+    /// Adds a subscription to all events, or to the broadcasts of a topic.
+    pub(crate) fn subscribe(&mut self, node: &mut Node, id: WaiterId, topic: Option<Key>) {
+        let queue = EventQueue::with_byte_limit(node.event_capacity(), MAX_SUBSCRIPTION_BYTES);
+        self.subscriptions.insert(id, queue);
+        if let Some(topic) = topic {
+            self.listeners.insert(id, topic);
+        } else {
+            self.is_served_stale |= self.unfiltered.is_empty();
+            self.unfiltered.insert(id);
+        }
+        node.divert_events();
+    }
+
+    pub(crate) fn unsubscribe(&mut self, id: WaiterId) {
+        self.subscriptions.remove(&id);
+        self.listeners.remove(id);
+        self.is_served_stale |= self.unfiltered.remove(&id) && self.unfiltered.is_empty();
+    }
+
+    /// Records that nothing reads the node's own event queue any more.
+    pub(crate) fn close_queue(&mut self, node: &mut Node) {
+        (self.is_queue_closed, self.is_served_stale) = (true, true);
+        node.close_message_events();
+    }
+
+    /// The only topics whose queries have a consumer. `None` if one reads all events.
+    fn served_topics(&self) -> Option<BTreeSet<Key>> {
+        let has_subscriber = !self.unfiltered.is_empty();
+        (self.is_queue_closed && !has_subscriber).then(|| self.topics.keys().cloned().collect())
+    }
+
+    pub(crate) fn next_event(&mut self, id: WaiterId) -> Option<Event> {
+        self.subscriptions.get_mut(&id)?.pop()
+    }
+
+    /// Prepares for the events of a query that is about to start.
+    pub(crate) fn open_query(&mut self, node: &mut Node, query: QueryId, consumer: WaiterId) {
+        let open = OpenQuery {
+            consumer,
+            answers: VecDeque::new(),
+            outcome: QueryOutcome::default(),
+            is_done: false,
+            error: None,
+        };
+        self.open_queries.insert(query, open);
+        node.divert_events();
+    }
+
+    pub(crate) fn query(&mut self, query: QueryId) -> Option<&mut OpenQuery> {
+        self.open_queries.get_mut(&query)
+    }
+
+    /// Ends a query that was held, and cannot be sent.
+    pub(crate) fn fail_query(&mut self, query: QueryId, error: SendError, waiters: &mut Waiters) {
+        if let Some(open) = self.open_queries.get_mut(&query) {
+            open.error = Some(error);
+            waiters.wake_one(open.consumer);
+        }
+    }
+
+    /// Discards a query's answers, and frees its slot in the node if it is still open.
+    pub(crate) fn close_query(&mut self, node: &mut Node, query: QueryId) {
+        if (self.open_queries.remove(&query)).is_some_and(|open| !open.is_done) {
+            node.cancel_query(query);
+        }
+    }
+
+    pub(crate) fn serve(&mut self, node: &mut Node, topic: Key, id: WaiterId) {
+        node.add_served_topic(&topic);
+        self.topics.entry(topic).or_default().servers.insert(id);
+        node.divert_events();
+    }
+
+    pub(crate) fn withdraw(&mut self, now: Instant, node: &mut Node, topic: Key) {
+        self.withdrawn.retain(|(other, _)| *other != topic);
+        if self.withdrawn.len() >= MAX_WITHDRAWN_TOPICS {
+            self.withdrawn.pop_front();
+        }
+        self.withdrawn.push_back((topic, now));
+        node.divert_events();
+    }
+
+    pub(crate) fn forget_old_withdrawals(&mut self, now: Instant) {
+        let is_old = |(_, since): &(Key, Instant)| now - *since > WITHDRAWAL_TIME;
+        while self.withdrawn.front().is_some_and(is_old) {
+            self.withdrawn.pop_front();
+        }
+    }
+
+    fn is_withdrawn(&self, topic: &Key) -> bool {
+        self.withdrawn.iter().any(|(other, _)| other == topic)
+    }
+
+    pub(crate) fn next_refusal(&mut self) -> Option<AnswerToken> {
+        self.refusals.pop()
+    }
+
+    /// Removes a server. The last one of a topic returns its unread queries to the node's queue.
+    /// If nothing reads that, or the topic is withdrawn, it returns their tokens instead.
+    pub(crate) fn stop_serving(
+        &mut self,
+        node: &mut Node,
+        topic: &Key,
+        id: WaiterId,
+    ) -> Vec<AnswerToken> {
+        let mut abandoned = Vec::new();
+        let is_last = self.topics.get_mut(topic).is_some_and(|topic| {
+            topic.servers.remove(&id);
+            topic.servers.is_empty()
+        });
+        let is_refused = self.is_queue_closed || self.is_withdrawn(topic);
+        if is_last && let Some((name, topic)) = self.topics.remove_entry(topic) {
+            node.remove_served_topic(&name);
+            for query in topic.queries {
+                if is_refused {
+                    abandoned.push(query.token);
+                    continue;
+                }
+                node.queue_event(Event::Query {
+                    from: query.from,
+                    token: query.token,
+                    name: query.topic,
+                    payload: query.payload,
+                });
+            }
+        }
+        abandoned
+    }
+
+    pub(crate) fn next_query(&mut self, topic: &Key) -> Option<UnreadQuery> {
+        self.topics.get_mut(topic)?.queries.pop_front()
+    }
+
+    pub(crate) fn receive(&mut self, node: &mut Node, topic: Key, id: WaiterId) {
+        node.claim_topic(&topic);
+        self.receivers.insert(id, topic);
+    }
+
+    pub(crate) fn stop_receiving(&mut self, node: &mut Node, id: WaiterId) {
+        if let Some(topic) = self.receivers.remove(id)
+            && self.receivers.of(&topic).next().is_none()
+        {
+            node.release_topic(&topic);
+        }
+    }
+
+    /// Wakes the receivers whose topic has got a message.
+    pub(crate) fn wake_receivers(&self, node: &mut Leased<Node>, waiters: &mut Waiters) {
+        while node.has_due_topic()
+            && let Some(topic) = node.pop_due_topic()
+        {
+            self.receivers
+                .of(&topic)
+                .for_each(|id| waiters.wake_one(id));
+        }
+    }
+
+    pub(crate) fn begin_send(&mut self, message: MessageId, sender: WaiterId) {
+        let outcome = None;
+        self.sends.insert(message, PendingSend { sender, outcome });
+    }
+
+    pub(crate) fn send_outcome(&self, message: MessageId) -> Option<Result<(), SendFailure>> {
+        self.sends.get(&message)?.outcome
+    }
+
+    pub(crate) fn end_send(&mut self, message: MessageId) {
+        self.sends.remove(&message);
+    }
+
+    /// Distributes the events that the node has diverted, and wakes their consumers. It borrows
+    /// the node mutably, which waits for map reads, only if there is something to do.
+    pub(crate) fn route(&mut self, node: &mut Leased<Node>, waiters: &mut Waiters) {
+        if std::mem::take(&mut self.is_served_stale) && self.is_queue_closed {
+            node.set_served_topics(self.served_topics());
+        }
+        while node.has_claimed_outcome()
+            && let Some((message, outcome)) = node.poll_claimed_outcome()
+        {
+            if let Some(send) = self.sends.get_mut(&message) {
+                send.outcome = Some(outcome);
+                waiters.wake_one(send.sender);
+            }
+        }
+        if !node.is_diverting() {
+            return;
+        }
+        let events = node.has_diverted().then(|| node.take_diverted());
+        for event in events.into_iter().flatten() {
+            let Some(event) = self.claim(event, waiters) else {
+                continue;
+            };
+            self.publish(node, &event, waiters);
+            node.queue_event(event);
+        }
+        // Once its queue is closed, the node refuses withdrawn topics by itself.
+        let must_refuse = !self.withdrawn.is_empty() && !self.is_queue_closed;
+        let has_consumer = !self.subscriptions.is_empty()
+            || !self.open_queries.is_empty()
+            || !self.topics.is_empty();
+        if !has_consumer && !must_refuse {
+            node.stop_diverting();
+        }
+    }
+
+    /// Copies an event to the subscriptions that it concerns.
+    fn publish(&mut self, node: &mut Leased<Node>, event: &Event, waiters: &mut Waiters) {
+        let listeners: Vec<WaiterId> = match event {
+            Event::Broadcast { name, .. } => self.listeners.of(name).collect(),
+            // The loss may include a broadcast of any topic.
+            Event::BroadcastsMissed { .. } => self.listeners.all().collect(),
+            _ => Vec::new(),
+        };
+        for id in self.unfiltered.iter().copied().chain(listeners) {
+            let Some(queue) = self.subscriptions.get_mut(&id) else {
+                continue;
+            };
+            let lost = queue.lost();
+            queue.push(event.clone());
+            if queue.lost() != lost {
+                log!(debug, node.logger(), "watch", "a subscription lagged");
+            }
+            waiters.wake_one(id);
+        }
+    }
+
+    /// Gives an event to the one consumer that owns it, or returns it if there is none.
+    fn claim(&mut self, event: Event, waiters: &mut Waiters) -> Option<Event> {
+        if let Event::Query { name, .. } = &event
+            && let Some(topic) = self.topics.get_mut(name)
+        {
+            topic.push(event, waiters);
+            return None;
+        }
+        if let Event::Query { name, token, .. } = &event
+            && self.is_withdrawn(name)
+        {
+            self.refusals.push(*token);
+            return None;
+        }
+        if let Event::Answer { query, .. }
+        | Event::QueryRefused { query, .. }
+        | Event::QueryDone { query, .. } = &event
+            && let Some(open) = self.open_queries.get_mut(query)
+        {
+            open.push(event);
+            waiters.wake_one(open.consumer);
+            return None;
+        }
+        Some(event)
+    }
+}
+
+impl Topic {
+    fn push(&mut self, event: Event, waiters: &mut Waiters) {
+        let Event::Query {
+            from,
+            token,
+            name: topic,
+            payload,
+        } = event
+        else {
+            return;
+        };
+        if self.queries.len() >= MAX_UNREAD_QUERIES {
+            self.queries.pop_front();
+        }
+        self.queries.push_back(UnreadQuery {
+            from,
+            token,
+            topic,
+            payload,
+        });
+        self.servers.iter().for_each(|id| waiters.wake_one(*id));
+    }
+}
+
+impl OpenQuery {
+    fn push(&mut self, event: Event) {
+        match event {
+            Event::Answer { from, payload, .. } => match decode(payload) {
+                Ok(payload) => self.answers.push_back(Answer { from, payload }),
+                Err(error) => self.outcome.failed.push((from, error)),
+            },
+            Event::QueryRefused { from, .. } => self.outcome.overloaded.push(from),
+            Event::QueryDone {
+                answered,
+                mut missing,
+                ..
+            } => {
+                // A target that refused and then answered a retransmission is not missing.
+                let refused: BTreeSet<_> = self.outcome.overloaded.drain(..).collect();
+                self.outcome.overloaded =
+                    missing.extract_if(.., |id| refused.contains(id)).collect();
+                self.outcome.answered = answered.saturating_sub(self.outcome.failed.len());
+                self.outcome.missing = missing;
+                self.is_done = true;
+            }
+            _ => {}
+        }
+    }
+}

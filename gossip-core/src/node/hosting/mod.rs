@@ -1,0 +1,51 @@
+//! What `gossip-net` needs from a [`Node`](crate::Node) to serve many consumers behind a lock.
+//!
+//! **Not covered by the compatibility promise.** This module may change in any release, so
+//! `gossip-net` pins the exact version of this crate. An event loop of your own does not need it.
+//!
+//! Each method is one operation: none hands out a component. The methods are in traits, so that they
+//! do not appear on `Node` in a program that has this feature only through `gossip-net`.
+
+mod effect;
+mod events;
+mod lifecycle;
+mod map;
+mod members;
+mod messages;
+mod requests;
+mod setup;
+
+use core::time::Duration;
+
+use crate::base::key_value::{self, Key, KeyError};
+
+pub use super::events::Events as EventQueue;
+pub use super::leaving_at_once::Patience;
+pub use super::members_revision::MembersRevision;
+pub use crate::api::seed::split_host_port;
+pub use crate::protocol::query::NoAnswer;
+pub use effect::Effect;
+pub use events::HostedEvents;
+pub use lifecycle::HostedLifecycle;
+pub use map::HostedMap;
+pub use members::{HostedMembers, state_watch_id};
+pub use messages::HostedMessages;
+pub use requests::HostedRequests;
+pub use setup::NodeSetup;
+
+/// The number of changed keys beyond which a prefix watch overflows.
+pub const MAX_CHANGED_KEYS: usize = crate::model::replica::MAX_CHANGED_KEYS;
+
+/// The longest time for which a query or a request stays open.
+pub const MAX_QUERY_TIMEOUT: Duration = crate::base::query_id::MAX_QUERY_TIMEOUT;
+
+/// The start of the attributes by which a member offers its topics.
+pub const OFFER_PREFIX: &str = key_value::OFFER_PREFIX;
+
+/// Parses a topic, which is a key of at most [`MAX_KEY`](crate::MAX_KEY) bytes.
+///
+/// # Errors
+/// [`KeyError`] says which rule the text breaks.
+pub fn parse_topic(text: &str) -> Result<Key, KeyError> {
+    Key::parse_short(text)
+}
