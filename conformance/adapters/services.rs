@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use async_std::task::block_on;
 use futures_lite::{StreamExt, future};
+use gossip_net::{MapCopy, MemberFilter, RequestError};
 
 use super::{poll_while, soon, start, until_up};
-use gossip_net::{MapCopy, MemberFilter, RequestError};
 use crate::adapter::gossip_core::placement::AgreedRing;
 use crate::adapter::gossip_core::{
     Command, CommandError, Event, Key, MAX_MAP_VALUE, MAX_QUERIES, MAX_VALUE, NodeId, Value,

@@ -1,10 +1,6 @@
 //! Starting a node.
 
-use std::net::UdpSocket;
-
-use gossip_net::transport::Transport;
-use gossip_net::{Config, SpawnError};
-use gossip_net::{Events, Handle};
+use gossip_net::{AdapterBuilder, Config, Events, Handle, SpawnError, Spawner, Spawning};
 #[cfg(feature = "store")]
 use gossip_store::Store;
 
@@ -33,38 +29,16 @@ pub async fn restore(config: Config, store: Store) -> Result<(Handle, Events), S
 }
 
 /// Starts a node with a bound socket, a custom transport or a store.
+pub type Builder = AdapterBuilder<OwnTask>;
+
+/// Runs a node as its own task.
 #[derive(Debug)]
-#[must_use]
-pub struct Builder(gossip_net::Builder);
+pub enum OwnTask {}
 
-impl Builder {
-    /// Prepares the node that [`spawn`] would start.
-    pub const fn new(config: Config) -> Self {
-        Self(gossip_net::Builder::new(config))
-    }
+impl Spawner for OwnTask {
+    type Output = Spawning;
 
-    /// Uses a UDP socket that is already bound, instead of `Config::bind` or a custom transport.
-    /// The node makes it nonblocking and keeps its buffer sizes. It must not be connected.
-    pub fn socket(self, socket: UdpSocket) -> Self {
-        Self(self.0.socket(socket))
-    }
-
-    /// Uses a custom transport, instead of `Config::bind` or a socket.
-    pub fn transport(self, transport: impl Transport + 'static) -> Self {
-        Self(self.0.transport(transport))
-    }
-
-    /// Restores the node from `store` and saves its changes there, like [`restore`].
-    #[cfg(feature = "store")]
-    pub fn store(self, store: Store) -> Self {
-        Self(self.0.store(store))
-    }
-
-    /// Starts the node.
-    ///
-    /// # Errors
-    /// [`SpawnError`] gives the cause and the remedy. Nothing is left running.
-    pub async fn spawn(self) -> Result<(Handle, Events), SpawnError> {
-        task::spawn(self.0).await
+    fn spawn(builder: gossip_net::Builder) -> Self::Output {
+        Box::pin(task::spawn(builder))
     }
 }

@@ -107,7 +107,7 @@
 //! - `compression`: LZ4 compression of write batches, through `Config::compression`. Implies `map`.
 //! - `coordinates`: network coordinates, through `Config::coordinates` and `Node::estimate_rtt`.
 //! - `store`: persistence through `Node::poll_store` and `Node::restore`.
-//! - `std`: conversions from `std` clock types, the `adapter` module and `Node::rejections`.
+//! - `std`: conversions from `std` clock types and `Node::rejections`.
 //!   Implies all of the above.
 //! - `encryption`: XChaCha20-Poly1305 with shared keys (`Config::keys`). Without a key, any host
 //!   that can reach the port can act as a member.
@@ -121,6 +121,7 @@
 //! - `tracing`: logging through [`tracing`](https://docs.rs/tracing), under targets that start with
 //!   `gossip::`. The manual (`docs/reference/events.md`) lists the targets and levels.
 //! - `unstable`: map internals for tests, exempt from the compatibility promise.
+//! - `unstable-hosting`: the `hosting` module, for `gossip-net`. Exempt in the same way.
 #![no_std]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(
@@ -213,10 +214,10 @@ pub use crate::json::JsonError;
 pub use crate::model::replica;
 #[cfg(feature = "store")]
 pub use crate::node::StoreSummary;
-#[cfg(feature = "unstable-hosting")]
-pub use node::hosting;
 #[cfg(feature = "map")]
 pub use node::ReplicationWait;
+#[cfg(feature = "unstable-hosting")]
+pub use node::hosting;
 pub use node::{
     Agreement, Broadcast, Heartbeats, Member, MemberSnapshot, Node, OutdatedCluster, Readiness,
     Shown, Standing, Status, Transmit, Vote,

@@ -1,5 +1,6 @@
 //! The architecture of `src`: imports go one way, no import cycle spans more than two files, and
-//! constants have unique names. The first rule also applies to the agent. Comments, literals and
+//! constants have unique names. It has no lock, waker or thread. The first three rules also apply to
+//! `gossip-net`'s host, and the first to all of it and to the agent. Comments, literals and
 //! `#[cfg(test)]` items are ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,8 +15,6 @@ const LAYERS: &[&[&str]] = &[
     &["protocol"],
     &["node"],
     &[
-        "adapter",
-        "host",
         "json",
         "map",
         "member_state",
@@ -26,9 +25,21 @@ const LAYERS: &[&[&str]] = &[
     ],
 ];
 
-/// The modules that use a node only through `Node`, and the layers that this hides from them.
-const NODE_USERS: &[&str] = &["adapter", "host"];
-const NODE_INTERNALS: &[&str] = &["model", "wire", "context", "protocol"];
+/// The same for `gossip-core/net/src`.
+const NET_LAYERS: &[&[&str]] = &[
+    &["api", "reactor"],
+    &["address", "config", "seeds", "transport"],
+    &["host"],
+    &["network"],
+    &["handle", "metrics"],
+    &["builder", "event_loop"],
+    &["adapter_builder", "internal", "tokio"],
+];
+
+/// The names of locks, wakers and threads, which belong in `gossip-net`.
+const RUNTIME_NAMES: &[&str] = &[
+    "Condvar", "Mutex", "RwLock", "Wake", "Waker", "task", "thread",
+];
 
 /// The same for `gossip-mio/agent/src`.
 const AGENT_LAYERS: &[&[&str]] = &[
@@ -335,22 +346,16 @@ impl Crate {
             .collect()
     }
 
-    fn bypasses_of_node(&self) -> Vec<String> {
-        let is_in = |module: &Path, tops: &[&str]| {
-            module
-                .first()
-                .is_some_and(|top| tops.contains(&top.as_str()))
-        };
-        (self.edges().into_iter())
-            .filter(|((from, to), _)| is_in(from, NODE_USERS) && is_in(to, NODE_INTERNALS))
-            .map(|(_, line)| line)
-            // A public type, named through the crate root, is no bypass.
-            .filter(|line| {
-                NODE_INTERNALS
-                    .iter()
-                    .any(|top| line.contains(&format!("{top}::")))
-            })
-            .collect()
+    fn uses_of_a_runtime(&self) -> Vec<String> {
+        let mut uses = Vec::new();
+        for file in self.0.values() {
+            for (_, path) in &file.paths {
+                if path.iter().any(|it| RUNTIME_NAMES.contains(&it.as_str())) {
+                    uses.push(format!("{} uses {}", file.name, path.join("::")));
+                }
+            }
+        }
+        uses
     }
 
     /// The edges of each strongly connected component that has too many files.
@@ -420,9 +425,27 @@ fn no_module_of_the_agent_imports_from_a_higher_layer() {
 }
 
 #[test]
-fn the_host_imports_no_internals_of_a_node() {
-    let advice = "Add a method for that one operation to node/hosting.rs.";
-    check(Crate::bypasses_of_node, advice);
+fn no_module_of_gossip_net_imports_from_a_higher_layer() {
+    let problems = Crate::read("net/src", "lib").layer_violations(NET_LAYERS);
+    assert!(
+        problems.is_empty(),
+        "{problems:#?}\nLowest first: {NET_LAYERS:?}"
+    );
+}
+
+#[test]
+fn the_host_follows_the_rules_of_the_core() {
+    let mut host = Crate::read("net/src", "lib");
+    host.0.retain(|_, file| file.name.starts_with("host"));
+    assert!(!host.0.is_empty());
+    assert_eq!(host.cycles(), [""; 0]);
+    assert_eq!(host.duplicate_constants(), [""; 0]);
+}
+
+#[test]
+fn the_core_has_no_lock_waker_or_thread() {
+    let advice = "Move this to gossip-net, and give it a method in node/hosting.";
+    check(Crate::uses_of_a_runtime, advice);
 }
 
 #[test]
@@ -436,7 +459,7 @@ fn no_import_cycle_spans_more_than_two_files() {
 fn the_connection_pool_is_sans_io_and_follows_the_rules_of_the_core() {
     let mut pool = Crate::read("net/src", "lib");
     pool.0
-        .retain(|_, file| file.name.starts_with("connection_pool"));
+        .retain(|_, file| file.name.starts_with("transport/connection_pool"));
     assert!(!pool.0.is_empty());
     assert_eq!(pool.cycles(), [""; 0]);
     assert_eq!(pool.duplicate_constants(), [""; 0]);
@@ -531,18 +554,15 @@ fn an_unknown_top_level_module_is_reported() {
 }
 
 #[test]
-fn an_import_that_bypasses_the_node_is_found() {
-    let files = BTreeMap::from([
-        ("lib.rs", "mod host; mod model; mod node;"),
-        ("host.rs", "use crate::model::Map; use crate::node::Node;"),
-        ("model.rs", ""),
-        ("node.rs", "use crate::model::Map;"),
-    ]);
-    let found = Crate::load("lib", |name| files.get(name).map(|text| (*text).to_owned()));
-    assert_eq!(
-        found.bypasses_of_node(),
-        ["host.rs uses crate::model::Map (model.rs)"]
-    );
+fn every_spelling_of_a_lock_a_waker_or_a_thread_is_found() {
+    for code in [
+        "use std::sync::{Arc, Mutex as Lock};",
+        "use core::task::*;",
+        "fn f(_: &core::task::Waker) {}",
+        "fn f() { std::thread::yield_now(); }",
+    ] {
+        assert_eq!(example(code).uses_of_a_runtime().len(), 1, "{code}");
+    }
 }
 
 #[test]

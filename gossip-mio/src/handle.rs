@@ -4,15 +4,15 @@ use std::io;
 use std::ops::Deref;
 use std::time::Duration;
 
+use gossip_core::{CommandError, HandOver, Key, KeyError, NodeId, Targets, Value};
+#[cfg(feature = "json")]
+use gossip_net::internal::{DeserializeOwned, Serialize};
+use gossip_net::internal::{block_on, complete};
 use gossip_net::{
     Answers, Blocking, LeaveError, MemberFilter, MemberWatch, Messages, NoAgreement, NotReady,
     NotReplicated, Placement, Queries, RequestError, RingWatch, SendError, Server, Subscription,
     WriteError,
 };
-#[cfg(feature = "json")]
-use gossip_net::internal::{DeserializeOwned, Serialize};
-use gossip_net::internal::{block_on, complete};
-use gossip_core::{CommandError, HandOver, Key, KeyError, NodeId, Targets, Value};
 #[cfg(feature = "store")]
 use gossip_store::NotStored;
 

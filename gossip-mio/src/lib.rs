@@ -58,38 +58,30 @@ pub mod nonblocking;
 mod reactor;
 mod start;
 
-pub use gossip_core;
-pub use gossip_net;
-
 #[cfg(feature = "encryption")]
 pub use gossip_core::SecretKey;
-pub use gossip_net::{Counter, MapView, SharedSet, WriteError};
-pub use gossip_net::{
-    StreamLimits, StreamStatistics, TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus,
-    TransportKind, TransportStats, transport,
-};
+pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
 pub use gossip_core::placement::Ring;
 pub use gossip_core::{
-    Admission, AtomicBatch, BatchOperation, Command, CommandError, Event, HandOver, Key, KeyError,
-    Member, MemberSnapshot, Metrics, Name, Node, NodeId, Policy, Readiness, Severity, Status,
-    Targets, Unconfirmed, Value, ValueError,
+    self, Admission, AtomicBatch, BatchOperation, Command, CommandError, Event, HandOver, Key,
+    KeyError, Member, MemberSnapshot, Metrics, Name, Node, NodeId, Policy, Readiness, Severity,
+    Status, Targets, Unconfirmed, Value, ValueError,
+};
+pub use gossip_net::{
+    self, Answer, Answers, Blocking, CloseError, Config, Counter, Current, Durations, Entries,
+    Faults, LeaveError, MapCopy, MapPage, MapUpdate, MapView, MapWatch, MemberFilter,
+    MemberStateWatch, MemberWatch, MemberWithState, Message, Messages, Metric, MetricKind,
+    MetricSample, NameTaken, NoAgreement, NoEvent, NotReady, NotReplicated, PageWatch, Placement,
+    Queries, Query, QueryOutcome, Request, RequestError, RingWatch, SendError, Server, SharedSet,
+    SpawnError, StateView, StateWatch, StreamLimits, StreamStatistics, Subscription, Tls, TlsCause,
+    TlsError, TlsFailure, TlsFiles, TlsStatus, TransportKind, TransportStats, WriteError,
+    transport,
 };
 #[cfg(feature = "json")]
 pub use gossip_net::{JsonError, JsonWatch};
-pub use gossip_net::Tls;
-
-pub use gossip_net::{
-    Answer, Answers, Blocking, CloseError, Config, Current, Durations, Entries, Faults, LeaveError,
-    MapCopy, MapPage, MapUpdate, MapWatch, MemberFilter, MemberStateWatch, MemberWatch,
-    MemberWithState, Message, Messages, NameTaken, NoAgreement, NoEvent, NotReady, NotReplicated,
-    PageWatch, Placement, Queries, Query, QueryOutcome, Request, RequestError, RingWatch,
-    SendError, Server, SpawnError, StateView, StateWatch, Subscription,
-};
-pub use gossip_net::{Metric, MetricKind, MetricSample};
-pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
 #[cfg(feature = "store")]
 pub use gossip_store::{Inspection, NotStored, OpenError, Store};
 pub use handle::Handle;
 #[cfg(feature = "store")]
 pub use start::restore;
-pub use start::{Builder, Events, spawn};
+pub use start::{Builder, Events, OwnThread, spawn};

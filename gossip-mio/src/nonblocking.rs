@@ -37,9 +37,8 @@
 //! # }).unwrap();
 //! ```
 
-use std::net::UdpSocket;
-
-use gossip_net::transport::Transport;
+pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
+use gossip_net::{AdapterBuilder, Spawner, Spawning};
 pub use gossip_net::{Events, Handle};
 
 pub use crate::{
@@ -52,7 +51,6 @@ pub use crate::{
 };
 #[cfg(feature = "store")]
 pub use crate::{NotStored, OpenError, Store};
-pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
 
 /// Starts a node on its own thread. It begins to join immediately.
 ///
@@ -82,39 +80,16 @@ pub async fn restore(config: Config, store: Store) -> Result<(Handle, Events), S
 }
 
 /// Starts a node with a bound socket, a custom transport or a store.
+pub type Builder = AdapterBuilder<OwnThread>;
+
+/// Runs a node on its own thread, behind an async handle.
 #[derive(Debug)]
-#[must_use]
-pub struct Builder(crate::Builder);
+pub enum OwnThread {}
 
-impl Builder {
-    /// Prepares the node that [`spawn`] would start.
-    pub const fn new(config: Config) -> Self {
-        Self(crate::Builder::new(config))
-    }
+impl Spawner for OwnThread {
+    type Output = Spawning;
 
-    /// Uses a UDP socket that is already bound, instead of `Config::bind` or a custom transport.
-    /// The node makes it nonblocking and keeps its buffer sizes. It must not be connected.
-    pub fn socket(self, socket: UdpSocket) -> Self {
-        Self(self.0.socket(socket))
-    }
-
-    /// Uses a custom transport, instead of `Config::bind` or a socket.
-    pub fn transport(self, transport: impl Transport + 'static) -> Self {
-        Self(self.0.transport(transport))
-    }
-
-    /// Restores the node from `store` and saves its changes there, like [`restore`].
-    #[cfg(feature = "store")]
-    pub fn store(self, store: Store) -> Self {
-        Self(self.0.store(store))
-    }
-
-    /// Starts the node.
-    ///
-    /// # Errors
-    /// [`SpawnError`] gives the cause and the remedy. Nothing is left running.
-    pub async fn spawn(self) -> Result<(Handle, Events), SpawnError> {
-        let (handle, events) = self.0.spawn()?;
-        Ok((handle.into(), events.into()))
+    fn spawn(builder: gossip_net::Builder) -> Self::Output {
+        Box::pin(async { crate::event_loop::spawn(builder) })
     }
 }

@@ -1,9 +1,6 @@
 //! Starting a node with a blocking handle.
 
-use std::net::UdpSocket;
-
-use gossip_net::transport::Transport;
-use gossip_net::{Blocking, Config, SpawnError};
+use gossip_net::{AdapterBuilder, Blocking, Config, SpawnError, Spawner};
 #[cfg(feature = "store")]
 use gossip_store::Store;
 
@@ -37,39 +34,17 @@ pub fn restore(config: Config, store: Store) -> Result<(Handle, Events), SpawnEr
 }
 
 /// Starts a node with a bound socket, a custom transport or a store.
+pub type Builder = AdapterBuilder<OwnThread>;
+
+/// Runs a node on its own thread, behind a blocking handle.
 #[derive(Debug)]
-#[must_use]
-pub struct Builder(gossip_net::Builder);
+pub enum OwnThread {}
 
-impl Builder {
-    /// Prepares the node that [`spawn`] would start.
-    pub const fn new(config: Config) -> Self {
-        Self(gossip_net::Builder::new(config))
-    }
+impl Spawner for OwnThread {
+    type Output = Result<(Handle, Events), SpawnError>;
 
-    /// Uses a UDP socket that is already bound, instead of `Config::bind` or a custom transport.
-    /// The node makes it nonblocking and keeps its buffer sizes. It must not be connected.
-    pub fn socket(self, socket: UdpSocket) -> Self {
-        Self(self.0.socket(socket))
-    }
-
-    /// Uses a custom transport, instead of `Config::bind` or a socket.
-    pub fn transport(self, transport: impl Transport + 'static) -> Self {
-        Self(self.0.transport(transport))
-    }
-
-    /// Restores the node from `store` and saves its changes there, like [`restore`].
-    #[cfg(feature = "store")]
-    pub fn store(self, store: Store) -> Self {
-        Self(self.0.store(store))
-    }
-
-    /// Starts the node.
-    ///
-    /// # Errors
-    /// [`SpawnError`] gives the cause and the remedy. Nothing is left running.
-    pub fn spawn(self) -> Result<(Handle, Events), SpawnError> {
-        let (handle, events) = event_loop::spawn(self.0)?;
+    fn spawn(builder: gossip_net::Builder) -> Self::Output {
+        let (handle, events) = event_loop::spawn(builder)?;
         Ok((Handle(handle), events.into_iter()))
     }
 }

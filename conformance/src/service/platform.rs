@@ -2,7 +2,8 @@
 
 use core::net::SocketAddr;
 use core::pin::Pin;
-use core::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
+use core::sync::atomic::Ordering::Relaxed;
+use core::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 use core::task::{Context, Poll, Waker};
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -11,10 +12,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Instant, SystemTime};
 
 use gossip_core::Node;
-use gossip_net::CloseError;
 use gossip_net::internal::Storage;
-use gossip_net::Clock;
 use gossip_net::transport::{Datagrams, Transport};
+use gossip_net::{Clock, CloseError};
 
 use super::options::DiskMode;
 use crate::num::count;

@@ -8,8 +8,8 @@ use std::sync::LazyLock;
 use std::thread;
 use std::time::Instant;
 
-use gossip_net::TransportKind;
 use gossip_core::{Command, CommandError, Config, Event, Node};
+use gossip_net::TransportKind;
 
 use super::calls::GetCalls;
 use super::setup::Setup;

@@ -10,11 +10,11 @@ use std::thread::{self, Thread};
 use std::time::Instant;
 
 use futures_lite::{Stream, StreamExt};
+use gossip_core::{CommandError, Event, Key, KeyError, MemberSnapshot, NodeId, Targets, Value};
 use gossip_net::{
     Answer, MapUpdate, MemberFilter, Message, NotReady, Query, QueryOutcome, SendError, SharedSet,
     WriteError,
 };
-use gossip_core::{CommandError, Event, Key, KeyError, MemberSnapshot, NodeId, Targets, Value};
 
 use super::adapter::NoEvent;
 

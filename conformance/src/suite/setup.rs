@@ -3,8 +3,8 @@
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use gossip_net::{Config, TransportKind};
 use gossip_net::transport::connection_pool::{encode_datagram, preamble};
+use gossip_net::{Config, TransportKind};
 
 #[cfg(feature = "tls")]
 use super::certificates::Certificates;

@@ -8,10 +8,10 @@ use std::process;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use gossip_net::TransportKind;
 use gossip_core::{
     Command, CommandError, Config, Event, Generation, Key, Node, NodeId, Status, Value,
 };
+use gossip_net::TransportKind;
 
 use super::adapter::{Adapter, Events, Handle, NoEvent, Spec, StartError};
 use super::setup::{Setup, Stranger};

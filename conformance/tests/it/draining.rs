@@ -4,9 +4,8 @@ use conformance::service::Simulation;
 use conformance::testkit::{MILLI, MINUTE, SECOND};
 use futures_lite::StreamExt;
 use futures_lite::future::zip;
-use gossip_net::RequestError;
 use gossip_core::{CommandError, HandOver};
-use gossip_net::{Handle, MemberFilter};
+use gossip_net::{Handle, MemberFilter, RequestError};
 
 /// Serves "echo" at once. A "job" takes 3 s, calls another member and writes its result.
 async fn serve(node: Handle) {

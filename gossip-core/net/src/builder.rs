@@ -7,24 +7,22 @@ use std::time::{Instant, SystemTime};
 
 use gossip_core::Compression;
 
-use crate::transport::{Transport, TransportKind, builtin};
+use crate::address::advertise::System;
+use crate::address::placement::{self, Placement};
+use crate::address::watch::AddressWatch;
 use crate::api::clock::Clock;
 use crate::config::settings::{Config, SpawnError};
 use crate::config::tls::TlsError;
-use crate::host::{self};
-use crate::host::turn::pump::Pump;
-use crate::host::turn::departure::{SharedPump, Timing};
-use crate::host::platform::Storage;
-use crate::address::watch::AddressWatch;
-use crate::address::advertise::System;
 use crate::event_loop::EventLoop;
 use crate::handle::{Events, Handle};
+use crate::host::platform::Storage;
+use crate::host::turn::departure::{SharedPump, Timing};
+use crate::host::turn::pump::Pump;
+use crate::host::{self};
 use crate::network::{HostMonitor, SystemNetwork};
-use crate::address::placement::{self, Placement};
 use crate::reactor::Reactor;
 use crate::transport::tls::Tls;
-
-
+use crate::transport::{Transport, TransportKind, builtin};
 
 /// Creates a node whose event loop the caller runs.
 ///
@@ -350,9 +348,9 @@ fn open_custom(
 #[cfg(test)]
 mod tests {
     use gossip_core::Compression::{Auto, Off, On, Plaintext};
-    use crate::config::tls::TlsFiles;
 
     use super::*;
+    use crate::config::tls::TlsFiles;
 
     #[test]
     fn compression_is_opt_in_with_tls_and_on_a_custom_transport() {

@@ -6,9 +6,8 @@ use std::pin::pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use crate::host::turn::driver::Next;
 use crate::host::turn::departure::SharedPump;
-
+use crate::host::turn::driver::Next;
 
 /// Moves a node's datagrams and runs its timers. It starts no thread and never sleeps.
 ///

@@ -23,15 +23,13 @@ use std::time::{Duration, Instant, SystemTime};
 use futures_core::Stream;
 use gossip_core::{CommandError, Event};
 
-use crate::handle::watches::blocking::Blocking;
 use crate::handle::topics::calls::Calls;
-use crate::host::waits::{EventStream, yield_on_error};
-use crate::host::state::Host;
+use crate::handle::watches::blocking::Blocking;
 use crate::host::owner::Owner;
+use crate::host::state::Host;
 use crate::host::turn::departure::Takeover;
+use crate::host::waits::{EventStream, yield_on_error};
 use crate::transport::tls::Tls;
-
-
 
 /// A handle to a running node, usable from any task or thread. Clones refer to the same node.
 ///

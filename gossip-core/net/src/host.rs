@@ -32,19 +32,13 @@ pub(crate) mod turn;
 pub(crate) mod waiters;
 pub(crate) mod waits;
 
-use std::sync::Arc;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
 use std::time::Duration;
 
 use gossip_core::hosting::{HostedLifecycle, HostedMap, HostedRequests};
 use gossip_core::{Command, CommandError, Key, Node};
-
-use crate::api::clock::Clock;
-use crate::api::durations::Durations;
-use crate::api::faults::Faults;
-use crate::config::settings::{Config, SpawnError};
-use crate::transport::TransportStats;
 use owner::Owner;
 use platform::{Network, Storage};
 use requests::offers;
@@ -53,11 +47,14 @@ use state::{Host, NodeClock};
 use turn::driver::Driver;
 use waits::EventStream;
 
+use crate::api::clock::Clock;
+use crate::config::settings::{Config, SpawnError};
+
 /// Creates the node for a socket bound to `local`, restoring it from `store` if there is one.
 ///
 /// # Errors
 /// As [`Config::node`] and [`Config::restore`].
-pub fn start(
+pub(crate) fn start(
     config: &Config,
     local: SocketAddr,
     random: [u8; 32],
@@ -84,13 +81,13 @@ pub fn start(
     Ok((owner.clone(), EventStream::new(owner), Driver::new(host)))
 }
 
-/// The operations that never wait. `Handle` documents them.
+/// The operations that handles and their views share.
 impl Host {
     /// Applies a command and wakes the event loop.
     ///
     /// # Errors
     /// As [`Node::handle_command`], or [`CommandError::Stopped`].
-    pub fn command(&self, command: Command) -> Result<(), CommandError> {
+    pub(crate) fn command(&self, command: Command) -> Result<(), CommandError> {
         offers::check_command(&command)?;
         let is_answer = matches!(command, Command::Answer { .. });
         let mut state = self.lock();
@@ -109,8 +106,8 @@ impl Host {
     /// Deletes a map key, and returns whether the node held a value for it.
     ///
     /// # Errors
-    /// As [`Host::command`].
-    pub fn delete(&self, key: Key) -> Result<bool, CommandError> {
+    /// As [`Handle::command`](crate::Handle::command).
+    pub(crate) fn delete(&self, key: Key) -> Result<bool, CommandError> {
         let mut state = self.lock();
         let existed = state.node.holds_value(&key);
         state.command(Command::Delete { key })?;
@@ -118,7 +115,7 @@ impl Host {
     }
 
     /// Calls `view` with the node locked and its time updated, which waits for map reads.
-    pub fn read<R>(&self, view: impl FnOnce(&Node) -> R) -> R {
+    pub(crate) fn read<R>(&self, view: impl FnOnce(&Node) -> R) -> R {
         let mut state = self.lock();
         if state.is_running() {
             let now = state.now();
@@ -138,7 +135,7 @@ impl Host {
     /// Calls `view` in parallel with other such calls. Writers wait until it returns.
     ///
     /// The node's time may be stale, so `view` must read nothing that depends on it, such as phi.
-    pub fn read_map<R>(&self, view: impl FnOnce(&Node) -> R) -> R {
+    pub(crate) fn read_map<R>(&self, view: impl FnOnce(&Node) -> R) -> R {
         let lease = self.lease();
         if let Some(node) = lease.as_deref()
             && node.next_expiry_check().is_none_or(|due| self.now() < due)
@@ -159,72 +156,16 @@ impl Host {
         })
     }
 
-    /// Replaces the seeds. Addresses apply before it returns.
-    ///
-    /// # Errors
-    /// As [`Network::set_seeds`].
-    pub fn set_seeds(&self, seeds: &[String]) -> Result<(), SpawnError> {
-        let mut state = self.lock();
-        state.network.set_seeds(seeds)?;
-        state.has_late_seeds = true;
-        state.poll_seeds();
-        state.request_turn();
-        Ok(())
-    }
-
     /// The node's clocks.
     #[must_use]
-    pub fn clock(&self) -> &dyn Clock {
+    pub(crate) fn clock(&self) -> &dyn Clock {
         &*self.clock.source
-    }
-
-    /// The non-fatal failures so far.
-    #[must_use]
-    pub fn faults(&self) -> Faults {
-        self.lock().faults.clone()
-    }
-
-    /// The state and the counters of the transport.
-    #[must_use]
-    pub fn transport_stats(&self) -> TransportStats {
-        let mut stats = TransportStats::default();
-        let monitor = self.lock().network.monitor();
-        if let Some(monitor) = monitor {
-            monitor.report(&mut stats);
-        }
-        stats
     }
 
     /// Whether the node accepts commands.
     #[must_use]
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.lock().is_running()
-    }
-
-    /// The time since the event loop's last iteration.
-    #[must_use]
-    pub fn last_turn(&self) -> Duration {
-        let state = self.lock();
-        state.now() - state.last_turn
-    }
-
-    /// How late the event loop has been for its deadlines.
-    #[must_use]
-    pub fn lag(&self) -> Durations {
-        self.lock().lag
-    }
-
-    /// How long membership changes have taken to converge.
-    #[must_use]
-    pub fn convergence(&self) -> Durations {
-        self.lock().convergence.times()
-    }
-
-    /// The time since a peer was last found to have the same member table.
-    #[must_use]
-    pub fn unsettled(&self) -> Duration {
-        let state = self.lock();
-        state.convergence.unsettled(state.now())
     }
 
     /// Queues all unsaved changes. Returns the store and the batch number to wait for, or `None` if
@@ -235,10 +176,5 @@ impl Host {
         let store = state.store.clone()?;
         let batch = store.catch_up(&mut state.node);
         Some((store, batch))
-    }
-
-    /// Asks the event loop to stop, without notifying peers.
-    pub fn stop(&self) {
-        self.lock().stop();
     }
 }

@@ -2,14 +2,15 @@
 //!
 //! **Not covered by the compatibility promise.** They pin the exact version of this crate.
 
+#[cfg(feature = "json")]
+pub use serde::{Serialize, de::DeserializeOwned};
+
 #[cfg(feature = "serde")]
 pub use crate::config::file as config_file;
 pub use crate::handle::views::paging::read_bounded_page;
+pub use crate::host::hand_over::Replication;
 pub use crate::host::park::{block_on, complete};
 pub use crate::host::platform::Storage;
-pub use crate::host::hand_over::Replication;
 pub use crate::host::state::Host;
 pub use crate::host::waits::AgreementWait;
 pub use crate::metrics::{beyond_grace, count, exposition, float, merged};
-#[cfg(feature = "json")]
-pub use serde::{Serialize, de::DeserializeOwned};

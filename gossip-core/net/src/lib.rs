@@ -41,6 +41,7 @@
 //! - `tracing`: logging under the targets `gossip::seed` and `gossip::socket`.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+mod adapter_builder;
 mod address;
 mod api;
 mod builder;
@@ -60,28 +61,18 @@ pub mod transport;
 
 use std::net::{SocketAddr, UdpSocket};
 
-pub use gossip_core;
-#[cfg(feature = "encryption")]
-pub use gossip_core::SecretKey;
-pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
-pub use gossip_core::placement::Ring;
-pub use gossip_core::{
-    Admission, AtomicBatch, BatchOperation, CloseError, Command, CommandError, Event, HandOver, Key, KeyError,
-    Member, MemberSnapshot, Metrics, Name, Node, NodeId, Policy, Readiness, Severity, Status,
-    Targets, Unconfirmed, Value, ValueError,
-};
-#[cfg(feature = "json")]
-pub use gossip_core::JsonError;
-#[cfg(feature = "store")]
-pub use gossip_store::{Inspection, NotStored, OpenError, Store};
-
+pub use adapter_builder::{AdapterBuilder, Spawner, Spawning};
 pub use address::interfaces::parse_address;
 pub use address::mapping::AddressMap;
+use address::{interfaces, placement};
 pub use api::clock::Clock;
 pub use api::durations::Durations;
 pub use api::entries::Entries;
 pub use api::faults::Faults;
-pub use api::items::{Answer, LeaveError, MapCopy, MapUpdate, MemberFilter, Message, NameTaken, NotReady, NotReplicated, Query, QueryOutcome, RequestError, SendError};
+pub use api::items::{
+    Answer, LeaveError, MapCopy, MapUpdate, MemberFilter, Message, NameTaken, NotReady,
+    NotReplicated, Query, QueryOutcome, RequestError, SendError,
+};
 pub use api::placement::Placement;
 pub use api::reads::NoAgreement;
 pub use api::write_error::WriteError;
@@ -91,6 +82,19 @@ pub use config::settings::{Config, SpawnError};
 pub use config::stream_limits::StreamLimits;
 pub use config::tls::{TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus};
 pub use event_loop::EventLoop;
+#[cfg(feature = "json")]
+pub use gossip_core::JsonError;
+#[cfg(feature = "encryption")]
+pub use gossip_core::SecretKey;
+pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
+pub use gossip_core::placement::Ring;
+pub use gossip_core::{
+    self, Admission, AtomicBatch, BatchOperation, CloseError, Command, CommandError, Event,
+    HandOver, Key, KeyError, Member, MemberSnapshot, Metrics, Name, Node, NodeId, Policy,
+    Readiness, Severity, Status, Targets, Unconfirmed, Value, ValueError,
+};
+#[cfg(feature = "store")]
+pub use gossip_store::{Inspection, NotStored, OpenError, Store};
 pub use handle::topics::messages::Messages;
 pub use handle::topics::server::{Request, Server};
 pub use handle::views::map_view::{Counter, MapView};
@@ -109,12 +113,10 @@ pub use host::turn::driver::Next;
 pub use metrics::{Metric, MetricKind, MetricSample};
 pub use seeds::lookup::resolve;
 pub use seeds::resolver::Resolver;
+use transport::socket;
 pub use transport::stream_statistics::StreamStatistics;
 pub use transport::tls::Tls;
 pub use transport::{TransportKind, TransportStats};
-
-use address::{interfaces, placement};
-use transport::socket;
 
 /// A bound socket and what an adapter needs to run a node on it.
 #[derive(Debug)]

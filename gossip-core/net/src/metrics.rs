@@ -9,16 +9,14 @@ mod text;
 use std::time::Duration;
 
 use gossip_core::hosting::{HostedLifecycle, HostedMap};
-use gossip_core::{NodeId, Node, Standing, Status};
-
-use crate::host::requests::counts::RequestCounts;
-use crate::host::state::Host;
-use crate::config::tls::{TlsCause, TlsStatus};
-use crate::transport::TransportStats;
-
-
+use gossip_core::{Node, NodeId, Standing, Status};
 pub use list::{Metric, MetricKind, MetricSample, count, float, merged};
 pub use text::exposition;
+
+use crate::config::tls::{TlsCause, TlsStatus};
+use crate::handle::Handle;
+use crate::host::requests::counts::RequestCounts;
+use crate::transport::TransportStats;
 
 /// The number of members that are visited while the node is locked once.
 const MEMBERS_PER_LOCK: usize = 256;
@@ -68,10 +66,10 @@ impl MemberAggregates {
     }
 }
 
-impl Host {
+impl Handle {
     /// All metrics, each with a name of its own.
-    #[must_use]
-    pub fn metrics(&self, tls_status: &TlsStatus) -> Vec<Metric> {
+    pub(crate) fn collect_metrics(&self) -> Vec<Metric> {
+        let tls_status = &self.tls().map(|tls| tls.status()).unwrap_or_default();
         let gauge = Metric::gauge;
         let truth = |name, help, holds: bool| gauge(name, help, f64::from(u8::from(holds)));
         let faults = self.faults();
@@ -108,7 +106,7 @@ impl Host {
             let samples = node.metrics().samples();
             (standing.into_iter().chain(own), samples)
         });
-        let settings = self.read_map(|node| node.config().clone());
+        let settings = self.owner.read_map(|node| node.config().clone());
         let unsettled = beyond_grace(self.unsettled(), settings.interval);
         #[rustfmt::skip]
         let host = [
@@ -135,7 +133,7 @@ impl Host {
             .chain(own)
             .chain(transport(&self.transport_stats()))
             .chain(tls(tls_status))
-            .chain(requests(&self.request_counts))
+            .chain(requests(&self.owner.request_counts))
             .chain(histograms)
             .chain(samples.map(Metric::from_sample));
         merged(parts)

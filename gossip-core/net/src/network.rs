@@ -6,16 +6,14 @@ use std::task::Waker;
 
 use gossip_core::{Instant, Node};
 
-use crate::transport::{Monitor, TransportKind, TransportStats};
+use crate::address::advertise::System;
+use crate::address::mapping::AddressMap;
+use crate::address::watch::AddressWatch;
 use crate::api::faults::Faults;
 use crate::config::settings::SpawnError;
 use crate::host::platform::Network;
-use crate::address::watch::AddressWatch;
-use crate::address::advertise::System;
-use crate::address::mapping::AddressMap;
 use crate::seeds::resolver::Resolver;
-
-
+use crate::transport::{Monitor, TransportKind, TransportStats};
 
 /// Adds the kind of the transport to its own statistics.
 #[derive(Debug)]

@@ -14,9 +14,8 @@ use std::mem::MaybeUninit;
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::task::{Context, Poll};
 
-use socket2::Socket;
-
 pub use socket2::SockRef;
+use socket2::Socket;
 
 /// Registers nonblocking sockets with a runtime.
 pub trait Reactor: Debug + Send + Sync {

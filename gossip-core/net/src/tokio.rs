@@ -26,14 +26,11 @@ mod suspension;
 
 use std::panic::resume_unwind;
 
+pub use clock::TokioClock;
+pub use reactor::Tokio;
 use tokio::task::spawn_blocking;
 
 use crate::{Builder, Config, Events, Handle, SpawnError};
-
-
-
-pub use clock::TokioClock;
-pub use reactor::Tokio;
 
 /// Starts a node on the current runtime. It begins to join immediately, and leaves at the latest
 /// when the runtime shuts down. That shutdown blocks for at most 2 s, until a peer has the node's

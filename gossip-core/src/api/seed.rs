@@ -67,7 +67,10 @@ impl FromStr for Seed {
 
 /// Splits `host` or `host:port`, and removes the brackets around an IPv6 address.
 #[must_use]
-#[cfg_attr(not(feature = "unstable-hosting"), allow(unreachable_pub, reason = "exported by `hosting`"))]
+#[cfg_attr(
+    not(feature = "unstable-hosting"),
+    allow(unreachable_pub, reason = "exported by `hosting`")
+)]
 pub fn split_host_port(text: &str) -> Option<(&str, Option<u16>)> {
     if let Some(bracketed) = text.strip_prefix('[') {
         let (host, rest) = bracketed.split_once(']')?;

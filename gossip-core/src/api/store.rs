@@ -356,7 +356,6 @@ impl RecordKey {
     }
 }
 
-
 /// The reason why a store was not closed cleanly.
 ///
 /// If several apply, this is the first in the order of the variants.

@@ -20,5 +20,4 @@ impl Node {
         let watched = self.local.is_agreed(key);
         watched.unwrap_or_else(|| self.agreement(key).is_reached())
     }
-
 }

@@ -34,7 +34,10 @@ impl Node {
             format!(r#""table":"{:032x}""#, self.table_hash()),
             // A device may have no wall clock, and must not outvote the hosts that have one.
             #[cfg(feature = "std")]
-            format!(r#""wall_ms":{}"#, self.env.clock.wall(self.env.now).as_millis()),
+            format!(
+                r#""wall_ms":{}"#,
+                self.env.clock.wall(self.env.now).as_millis()
+            ),
             #[cfg(feature = "map")]
             format!(r#""map_lag_ms":{}"#, self.map_lag().as_millis()),
             #[cfg(feature = "map")]

@@ -41,7 +41,10 @@ const LARGE_VALUE_QUEUE_BYTES: usize = 16 << 20;
 
 /// A bounded queue of events, which reports what it loses.
 #[derive(Debug)]
-#[cfg_attr(not(feature = "unstable-hosting"), allow(unreachable_pub, reason = "exported by `hosting`"))]
+#[cfg_attr(
+    not(feature = "unstable-hosting"),
+    allow(unreachable_pub, reason = "exported by `hosting`")
+)]
 pub struct Events {
     queue: VecDeque<Event>,
     map_events: usize,
@@ -56,7 +59,10 @@ pub struct Events {
     drop_summary: Option<Event>,
 }
 
-#[cfg_attr(not(feature = "unstable-hosting"), allow(unreachable_pub, reason = "exported by `hosting`"))]
+#[cfg_attr(
+    not(feature = "unstable-hosting"),
+    allow(unreachable_pub, reason = "exported by `hosting`")
+)]
 impl Events {
     pub(crate) fn new(capacity: usize) -> Self {
         debug_assert!(capacity >= 2, "one event and word of those lost");

@@ -41,7 +41,7 @@ impl Node {
         if self.queries.responder.is_answering(&self.env) || self.queries.requester.is_waiting() {
             return true;
         }
-        #[cfg(feature = "std")]
+        #[cfg(feature = "unstable-hosting")]
         if self.direct.inbox.has_claimed_message() {
             return true;
         }

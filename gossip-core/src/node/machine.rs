@@ -22,7 +22,7 @@ use super::rejection_log::Rejections;
 use super::stored::Stored;
 use crate::api::command::CommandError;
 use crate::api::config::{Config, ConfigError, Setting, SettingsDigest};
-#[cfg(feature = "std")]
+#[cfg(feature = "unstable-hosting")]
 use crate::api::event::Event;
 use crate::base::capability::Capability;
 use crate::base::hlc::{HybridClock, WallClock};
@@ -220,7 +220,7 @@ pub struct Node {
     pub(super) has_segmentation_offload: bool,
     pub(super) events: Events,
     /// New events, while an adapter routes them to several consumers.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(super) diverted: Option<Vec<Event>>,
     #[cfg(feature = "std")]
     pub(super) rejections: Rejections,
@@ -340,7 +340,7 @@ impl Node {
             #[cfg(feature = "std")]
             has_segmentation_offload: false,
             events: Events::new(usize::from(config.event_queue)),
-            #[cfg(feature = "std")]
+            #[cfg(feature = "unstable-hosting")]
             diverted: None,
             #[cfg(feature = "std")]
             rejections: Rejections::default(),

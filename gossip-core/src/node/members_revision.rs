@@ -7,7 +7,10 @@ use crate::base::identity::NodeId;
 
 /// Changes whenever the status, address or attributes of any member may have changed.
 #[derive(Debug, Default, PartialEq, Eq)]
-#[cfg_attr(not(feature = "unstable-hosting"), allow(unreachable_pub, reason = "exported by `hosting`"))]
+#[cfg_attr(
+    not(feature = "unstable-hosting"),
+    allow(unreachable_pub, reason = "exported by `hosting`")
+)]
 pub struct MembersRevision {
     table: u32,
     /// Suspicion is local to the failure detector and leaves the table unchanged.

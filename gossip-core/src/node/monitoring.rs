@@ -201,7 +201,7 @@ impl Node {
     /// nodes, once both have erased the values that have expired. Unlike [`Node::map_hash`], it
     /// does not change with member state. O(1).
     #[must_use]
-    #[cfg(any(test, feature = "std"))]
+    #[cfg(any(test, feature = "unstable-hosting"))]
     pub(crate) const fn shared_keys_hash(&self) -> u64 {
         self.shared_map.map().shared_hash()
     }

@@ -182,7 +182,7 @@ impl Node {
             );
         }
         for event in self.effects.drain_events() {
-            #[cfg(feature = "std")]
+            #[cfg(feature = "unstable-hosting")]
             if let Some(diverted) = &mut self.diverted {
                 diverted.push(event);
                 continue;

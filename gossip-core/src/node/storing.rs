@@ -172,7 +172,7 @@ impl Node {
     ///
     /// The store may be a copy, whose writes must not reach the original cluster. A node that has
     /// really moved looks the same, but its members can still call it, and a seed leads it back.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn forget_members_if_moved(&mut self, bind: SocketAddr) {
         let (config, new) = (&self.env.config, self.env.address);
         let Some(stored) = &mut self.stored else {

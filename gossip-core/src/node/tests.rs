@@ -3,14 +3,14 @@
 //! Most tests drive one node directly. Those that need peers run them in lockstep, without delay or
 //! loss; the simulator covers everything else.
 
-#[cfg(all(feature = "std", feature = "encryption"))]
+#[cfg(all(feature = "unstable-hosting", feature = "encryption"))]
 mod affiliation;
 #[cfg(feature = "map")]
 mod backpressure;
 #[cfg(feature = "map")]
 mod batches;
 mod broadcasts;
-#[cfg(all(feature = "std", feature = "unstable"))]
+#[cfg(all(feature = "unstable-hosting", feature = "unstable"))]
 mod capabilities;
 #[cfg(feature = "compression")]
 mod compression;
@@ -38,7 +38,7 @@ mod nat;
 mod outdated;
 #[cfg(all(feature = "map", feature = "encryption"))]
 mod overtaking;
-#[cfg(feature = "std")]
+#[cfg(feature = "unstable-hosting")]
 mod padding;
 mod queries;
 mod readiness;

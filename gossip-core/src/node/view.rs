@@ -350,7 +350,6 @@ impl Node {
     pub const fn admission(&self) -> &crate::Admission {
         &self.env.config.admit
     }
-
 }
 
 /// # The shared map
@@ -433,5 +432,4 @@ impl Node {
         let siblings = self.shared_map.map().siblings(key.as_str().as_bytes());
         siblings.into_vec()
     }
-
 }

@@ -4,8 +4,7 @@ use std::fs::{self, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use gossip_core::StoreBatch;
-use gossip_core::CloseError;
+use gossip_core::{CloseError, StoreBatch};
 use redb::backends::FileBackend;
 
 use crate::backend::Shared;

@@ -74,11 +74,10 @@ use std::task::{Context, Poll};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use gossip_core::{Node, StoreBatch};
-
 pub use error::{NotStored, OpenError};
 use file::File;
 pub use gossip_core::CloseError;
+use gossip_core::{Node, StoreBatch};
 #[cfg(feature = "unstable")]
 #[doc(hidden)]
 pub use journal::fuzz;

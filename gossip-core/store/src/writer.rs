@@ -5,8 +5,7 @@ use std::task::{Context, Poll, Waker};
 use std::thread;
 use std::time::Duration;
 
-use gossip_core::StoreBatch;
-use gossip_core::CloseError;
+use gossip_core::{CloseError, StoreBatch};
 
 use crate::error::NotStored;
 use crate::file::File;

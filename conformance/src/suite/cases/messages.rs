@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
-use gossip_net::SendError;
 use gossip_core::{CommandError, Event, NodeId, SendFailure};
+use gossip_net::SendError;
 
 use super::streams::{FOREVER, calls, equal, is_idle, next, ok, rest};
 use crate::suite::stage::{Check, Stage, value};

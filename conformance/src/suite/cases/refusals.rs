@@ -1,7 +1,7 @@
 //! The case for refused traffic.
 
-use gossip_net::TransportKind;
 use gossip_core::{Event, SuspicionReason};
+use gossip_net::TransportKind;
 
 use super::streams;
 use crate::suite::adapter::{Adapter, Handle, transport_kind};

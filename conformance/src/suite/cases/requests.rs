@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
-use gossip_net::{NotReady, SendError};
 use gossip_core::{Command, CommandError, Event, MAX_QUERIES, QueryId, Targets, Value};
+use gossip_net::{NotReady, SendError};
 
 use super::streams::{FOREVER, calls, equal, is_idle, next, ok, rest};
 use crate::suite::stage::{Check, Stage, ensure, fail, key, value};

@@ -3,8 +3,8 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use gossip_net::{MapUpdate, MemberFilter};
 use gossip_core::{Command, Event, Key, MemberSnapshot, NodeId, Policy, Status, Value};
+use gossip_net::{MapUpdate, MemberFilter};
 
 use super::streams::{calls, equal, find, is_idle, next, rest};
 use crate::suite::stage::{Check, Peer, Stage, ensure, fail, key, value};

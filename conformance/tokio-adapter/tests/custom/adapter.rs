@@ -52,8 +52,8 @@ fn words(code: &str) -> impl Iterator<Item = &str> {
     code.split(|letter: char| !letter.is_alphanumeric() && letter != '_')
 }
 
-/// The adapter depends only on `gossip-net`, which has no hidden module. Hidden items are thus
-/// either behind its re-export of `gossip_core`, or methods.
+/// The adapter depends only on `gossip-net`. Hidden items are thus in its hidden modules, behind its
+/// re-export of `gossip_core`, or methods.
 #[test]
 fn the_adapter_uses_no_hidden_item() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -63,10 +63,9 @@ fn the_adapter_uses_no_hidden_item() {
     let items = library.split("#[doc(hidden)]").skip(1);
     let heads = items.filter_map(|item| item.split(['{', ';']).next());
     let methods = heads.filter_map(|head| words(head).skip_while(|word| *word != "fn").nth(1));
-    // The hidden constructors take a `Host`, which only the hidden method `host` returns.
-    let mut hidden: Vec<&str> = methods.filter(|name| *name != "new").collect();
+    let mut hidden: Vec<&str> = methods.collect();
     assert!(hidden.contains(&"host"), "{hidden:?}");
-    hidden.push("gossip_core");
+    hidden.extend(["connection_pool", "gossip_core", "internal"]);
     let adapter = code(&root.join("src")) + &code(&root.join("../../gossip-core/net/src/tokio"));
     let used = words(&adapter).find(|word| hidden.contains(word));
     assert_eq!(used, None);

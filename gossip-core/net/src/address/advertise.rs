@@ -3,14 +3,12 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, ToSocketAddrs, UdpSocket};
 
-use crate::config::advertise::{AdvertiseError, AdvertisedHost};
-use crate::config::settings::Config;
 use super::interfaces::{self, Interface};
-use crate::seeds::lookup::{OWN_HOST, with_own_host};
 use super::mapping::is_link_local;
 use super::routes;
-
-
+use crate::config::advertise::{AdvertiseError, AdvertisedHost};
+use crate::config::settings::Config;
+use crate::seeds::lookup::{OWN_HOST, with_own_host};
 
 /// Documentation addresses (RFC 5737, RFC 3849), which normally match only a default route.
 pub(crate) const ELSEWHERE: [IpAddr; 2] = [

@@ -5,7 +5,6 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::mapping::is_link_local;
 
-
 /// One address of a network interface.
 #[derive(Clone, Debug)]
 pub(crate) struct Interface {

@@ -5,13 +5,11 @@ use std::net::SocketAddr;
 
 use gossip_core::logging::{Logger, log};
 
-use crate::config::settings::{Config, SpawnError};
-use crate::transport::arrivals::Arrivals;
 use super::mapping::AddressMap;
-use crate::seeds::resolver::{self, Resolver};
 use super::{advertise, interfaces};
-
-
+use crate::config::settings::{Config, SpawnError};
+use crate::seeds::resolver::{self, Resolver};
+use crate::transport::arrivals::Arrivals;
 
 /// A node's addresses and seeds. [`Bound`](crate::Bound) describes most of the fields.
 pub(crate) struct Placement {

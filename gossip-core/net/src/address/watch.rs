@@ -17,16 +17,14 @@ use std::time::Duration;
 use gossip_core::logging::{Logger, log_limited};
 use gossip_core::{Command, Instant, Node};
 
-use crate::config::advertise::AdvertisedHost;
-use crate::config::settings::Config;
 use self::decision::{Mode, State};
 use self::facts::{Facts, Peers, Route};
 use self::trial::{Neighbours, Outcome, Trial};
 use super::advertise::{ELSEWHERE, Network};
+use crate::config::advertise::AdvertisedHost;
+use crate::config::settings::Config;
 use crate::transport::arrivals::Arrivals;
 use crate::transport::tls::Tls;
-
-
 
 /// The minimum time between checks. The node's own timers cause the turns in which they run.
 const CHECK_PERIOD: Duration = Duration::from_secs(2);

@@ -1,8 +1,7 @@
 //! A sorted map whose versions share what they have in common.
 
-use rpds::RedBlackTreeMapSync;
 use gossip_core::{Key, Value};
-
+use rpds::RedBlackTreeMapSync;
 
 /// Keys and their values at one instant, in key order.
 ///

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 
-use gossip_core::{CloseError, CommandError, SendFailure, NodeId, Key, KeyError, Value, ValueError, AnswerToken, Member, Readiness, Status};
-
+use gossip_core::{
+    AnswerToken, CloseError, CommandError, Key, KeyError, Member, NodeId, Readiness, SendFailure,
+    Status, Value, ValueError,
+};
 
 /// Selects the members of a membership watch. A member must meet all conditions.
 ///
@@ -100,7 +102,7 @@ impl MapUpdate {
 /// A local copy of the entries that a prefix watch follows, readable by string.
 ///
 /// ```
-/// # use gossip_core::adapter::{MapCopy, MapUpdate};
+/// # use gossip_net::{MapCopy, MapUpdate};
 /// # let update = MapUpdate::Snapshot([("config/app".parse()?, "on".parse()?)].into());
 /// let mut copy = MapCopy::default();
 /// update.apply_to(&mut copy);
@@ -280,7 +282,7 @@ pub enum RequestError {
     /// The member's answer exceeds [`MAX_VALUE`](gossip_core::MAX_VALUE), or does not fit a datagram.
     #[error("the request was served, but its answer is too large: make the handler send less")]
     AnswerTooLarge,
-    /// The [handler](crate::handle::topics::server::Request::fail) has answered with this error, or has dropped the request.
+    /// The [handler](crate::Request::fail) has answered with this error, or has dropped the request.
     #[error("the server failed the request: {0}")]
     Failed(String),
     /// The answer does not decode as the requested type. Holds the reason and the remedy.

@@ -1,11 +1,10 @@
 //! The rule by which a handle builds a ring from the members.
 
 use gossip_core::hosting::OFFER_PREFIX;
-use gossip_core::{Member, Status};
 use gossip_core::placement::Site;
+use gossip_core::{Member, Status};
 
 use super::items::MemberFilter;
-
 
 pub(crate) fn offer_attribute(topic: &str) -> String {
     format!("{OFFER_PREFIX}{topic}")
@@ -15,7 +14,7 @@ pub(crate) fn offer_attribute(topic: &str) -> String {
 /// members that are up take part. A [`MemberFilter`] converts into one with equal weights.
 ///
 /// ```
-/// # use gossip_core::adapter::{MemberFilter, Placement};
+/// # use gossip_net::{MemberFilter, Placement};
 /// let databases = MemberFilter::up().attribute("role", "db");
 /// let replicas = Placement::from(databases).zone_from("zone").weight_from("disks");
 /// ```
@@ -39,7 +38,7 @@ impl From<MemberFilter> for Placement {
 }
 
 impl Placement {
-    /// The members that serve a topic, with the weights of their [`Server`](crate::handle::topics::server::Server)s. This
+    /// The members that serve a topic, with the weights of their [`Server`](crate::Server)s. This
     /// is the ring by which `Handle::call` finds the owner of a key.
     #[must_use]
     pub fn serving(topic: impl AsRef<str>) -> Self {

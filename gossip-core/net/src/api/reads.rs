@@ -1,9 +1,8 @@
 //! Reads of a node that return owned data, for use outside its lock.
 
-use gossip_core::{CommandError, Key, Value, Agreement, Node, Readiness, Standing};
+use gossip_core::{Agreement, CommandError, Key, Node, Readiness, Standing, Value};
 
 use super::items::not_ready;
-
 
 /// The reason why a wait for agreement ended without agreement.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -21,7 +20,7 @@ pub enum NoAgreement {
 }
 
 /// The result of a wait for agreement on an attribute: the value that all live members have, or an
-/// error if the node is leaving. `None` while they differ. [`Node::begin_wait`] makes this O(1).
+/// error if the node is leaving. `None` while they differ. `begin_wait` makes this O(1).
 #[must_use]
 pub(crate) fn agreed(node: &Node, key: &Key) -> Option<Result<Option<Value>, CommandError>> {
     if matches!(node.standing(), Standing::Leaving | Standing::Left) {
@@ -52,9 +51,10 @@ fn page(node: &Node, prefix: &str, after: &str, limit: usize) -> Vec<(Key, Value
 #[cfg(test)]
 mod tests {
 
+    use gossip_core::{Instant, UnixTime};
+
     use super::*;
     use crate::config::settings::Config;
-    use gossip_core::{Instant, UnixTime};
 
     #[test]
     fn a_map_is_read_a_page_at_a_time() {

@@ -1,11 +1,10 @@
 //! The syntax of an advertised host, and the errors of choosing an address to advertise.
 
+use std::io;
 use std::net::IpAddr;
 use std::str::FromStr;
-use std::io;
 
 use gossip_core::hosting::split_host_port;
-
 
 /// A parsed [`Config::advertise_host`](super::settings::Config::advertise_host).
 #[derive(Clone, Debug, PartialEq, Eq)]

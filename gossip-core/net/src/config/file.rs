@@ -3,8 +3,8 @@
 //! Every table is a derived struct. `value` reads their fields, and `units` parses durations and
 //! sizes.
 
-mod root;
 mod node_tables;
+mod root;
 #[cfg_attr(not(feature = "encryption"), path = "file/no_secrets.rs")]
 mod secrets;
 mod sections;
@@ -13,7 +13,7 @@ mod tests;
 mod units;
 pub mod value;
 
-pub use root::{ConfigFile, Incomplete};
 pub use node_tables::{AdmitTable, ProtocolTable};
+pub use root::{ConfigFile, Incomplete};
 pub use sections::{Advertise, DEFAULT_PORT, EncryptionTable, TlsTable};
 pub use units::parse_duration;

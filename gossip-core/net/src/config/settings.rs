@@ -1,17 +1,19 @@
 //! The settings for starting a node, and the reasons why that fails.
 
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
-use std::io::{self, ErrorKind};
 
-use gossip_core::{ConfigError, ConfigWarning, SeedError, SeedList, RestoreError, Identity, IdentityError, Instant, UnixTime, Node};
 use gossip_core::hosting::NodeSetup;
+use gossip_core::{
+    ConfigError, ConfigWarning, Identity, IdentityError, Node, RestoreError, SeedError, SeedList,
+    UnixTime,
+};
 
 use super::advertise::{AdvertiseError, AdvertisedHost};
+use super::stream_limits::StreamLimits;
 use super::tls::TlsFiles;
 use crate::transport::TransportKind;
-use super::stream_limits::StreamLimits;
-
 
 /// The settings for starting a node with an adapter. Create them with [`Config::new`], then change
 /// fields as needed. The protocol's own settings are in [`Config::node`].
@@ -202,7 +204,12 @@ impl Config {
     fn setup(&self, local: SocketAddr) -> Result<NodeSetup, SpawnError> {
         let identity = Identity::bound(&self.name, local, self.advertise)?;
         let seeds = self.seeds()?;
-        Ok(NodeSetup::new(self.node.clone(), identity, self.bind, seeds))
+        Ok(NodeSetup::new(
+            self.node.clone(),
+            identity,
+            self.bind,
+            seeds,
+        ))
     }
 }
 

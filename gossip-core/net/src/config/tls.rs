@@ -2,11 +2,10 @@
 //! without TLS can refuse the settings instead of ignoring them.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use gossip_core::UnixTime;
-
 
 /// The PEM files and the expected name for mutual TLS.
 ///

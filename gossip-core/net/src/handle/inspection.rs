@@ -3,8 +3,12 @@
 use std::time::Duration;
 
 use super::Handle;
-use crate::{Command, CommandError, Durations, Faults, Key, Metrics, Node, Subscription, TransportStats};
-
+use crate::host::waiters::Interest;
+use crate::host::waits::Waiter;
+use crate::metrics::exposition;
+use crate::{
+    Command, CommandError, Durations, Faults, Key, Metrics, Node, Subscription, TransportStats,
+};
 
 /// # Monitoring
 ///
@@ -17,7 +21,7 @@ impl Handle {
     #[must_use]
     #[doc(alias = "metrics_text", alias = "exposition")]
     pub fn prometheus(&self) -> String {
-        crate::metrics::exposition(&self.metric_list())
+        exposition(&self.metric_list())
     }
 
     /// The metrics of [`Handle::prometheus`] as data, for a registry such as the `metrics` crate,
@@ -26,8 +30,7 @@ impl Handle {
     /// It visits every member and calls [`Handle::transport_stats`], so call it once per scrape.
     #[must_use]
     pub fn metric_list(&self) -> Vec<crate::Metric> {
-        self.owner
-            .metrics(&self.tls().map(|tls| tls.status()).unwrap_or_default())
+        self.collect_metrics()
     }
 
     /// The node's counters and gauges.
@@ -39,14 +42,19 @@ impl Handle {
     /// The non-fatal failures of the socket, name resolution and the store so far.
     #[must_use]
     pub fn faults(&self) -> Faults {
-        self.owner.faults()
+        self.owner.lock().faults.clone()
     }
 
     /// The state and the counters of the transport. On Linux this reads the system's table of
     /// UDP sockets, so call it at the pace of a metrics scrape.
     #[must_use]
     pub fn transport_stats(&self) -> TransportStats {
-        self.owner.transport_stats()
+        let mut stats = TransportStats::default();
+        let monitor = self.owner.lock().network.monitor();
+        if let Some(monitor) = monitor {
+            monitor.report(&mut stats);
+        }
+        stats
     }
 
     /// The time since the node's event loop last ran, for liveness checks.
@@ -55,7 +63,8 @@ impl Handle {
     /// is hung or starved of CPU time, and the process should be restarted.
     #[must_use]
     pub fn last_turn(&self) -> Duration {
-        self.owner.last_turn()
+        let state = self.owner.lock();
+        state.now() - state.last_turn
     }
 
     /// A histogram of how late the event loop has handled its timers since the node started.
@@ -64,14 +73,14 @@ impl Handle {
     /// [`Handle::read`]. At half an interval or more, peers occasionally suspect the node.
     #[must_use]
     pub fn lag(&self) -> Durations {
-        self.owner.lag()
+        self.owner.lock().lag
     }
 
     /// A histogram of the time from a change in the member table until an exchange found a peer
     /// with the same table. Changes between two such exchanges count once, from the first.
     #[must_use]
     pub fn convergence(&self) -> Durations {
-        self.owner.convergence()
+        self.owner.lock().convergence.times()
     }
 
     /// The time since an exchange last found a peer with the same member table, or zero while
@@ -81,7 +90,8 @@ impl Handle {
     /// its peers: they cannot reach each other, or one side rejects the other's updates.
     #[must_use]
     pub fn unsettled(&self) -> Duration {
-        self.owner.unsettled()
+        let state = self.owner.lock();
+        state.convergence.unsettled(state.now())
     }
 }
 
@@ -104,7 +114,10 @@ impl Handle {
     /// a query, it times out, and delays a leave by up to half of `leave_timeout`.
     #[must_use]
     pub fn subscribe(&self) -> Subscription {
-        self.owner.subscribe()
+        let waiter = Waiter::new(&self.owner, Interest::Item);
+        let state = &mut *self.owner.lock();
+        state.router.subscribe(&mut state.node, waiter.id(), None);
+        Subscription(waiter)
     }
 
     /// Limits map events to keys that start with one of `prefixes`. See

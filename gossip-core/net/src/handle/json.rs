@@ -3,13 +3,11 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use serde::de::DeserializeOwned;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::Handle;
 use crate::{Command, JsonError, Key, NodeId, RequestError, SendError, Server, Value, WriteError};
-
-
 
 fn encode<T: Serialize + ?Sized>(document: &T) -> Result<Value, SendError> {
     Value::from_json(document).map_err(|error| SendError::Encode(error.to_string()))
@@ -33,7 +31,7 @@ impl Handle {
         &self,
         topic: impl AsRef<str>,
     ) -> Result<Server<T>, WriteError> {
-        self.owner.serve(topic.as_ref(), |payload| {
+        self.serve_with(topic.as_ref(), |payload| {
             payload.parse_json().map_err(|error| error.to_string())
         })
     }
@@ -51,9 +49,7 @@ impl Handle {
     ) -> Result<A, RequestError> {
         let (topic, key, payload) = (topic.as_ref(), key.as_ref(), encode(request));
         let call = pin!(async {
-            let call = self
-                .calls
-                .call(&self.owner, topic, key, payload?.into(), timeout);
+            let call = self.calls.call(self, topic, key, payload?.into(), timeout);
             decode(&call.await?)
         });
         self.owner.counted_request(call).await

@@ -5,8 +5,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::Handle;
-use crate::{Command, CommandError, HandOver, LeaveError, Name, Node, NodeId, NotReady, Readiness, SpawnError};
-
+use crate::{
+    Command, CommandError, HandOver, LeaveError, Name, Node, NodeId, NotReady, Readiness,
+    SpawnError,
+};
 
 /// # Joining
 ///
@@ -59,7 +61,12 @@ impl Handle {
     /// seeds are unchanged.
     #[doc(alias = "join", alias = "connect")]
     pub fn set_seeds(&self, seeds: &[String]) -> Result<(), SpawnError> {
-        self.owner.set_seeds(seeds)
+        let mut state = self.owner.lock();
+        state.network.set_seeds(seeds)?;
+        state.has_late_seeds = true;
+        state.poll_seeds();
+        state.request_turn();
+        Ok(())
     }
 
     /// This node's id.
@@ -107,7 +114,17 @@ impl Handle {
     pub async fn leave_and_wait(&self) -> Result<HandOver, LeaveError> {
         // A node that has stopped refuses the command, and its outcome is known already.
         let _ = self.leave();
-        self.owner.left().await
+        let ended = self.owner.ended().await;
+        let state = self.owner.lock();
+        if let Some(error) = &state.close_error {
+            return Err(LeaveError::Store(error.clone()));
+        }
+        ended.map_err(|error| LeaveError::EventLoop(error.to_string()))?;
+        match state.node.hand_over() {
+            Some(HandOver::Incomplete(unconfirmed)) => Err(LeaveError::Incomplete(unconfirmed)),
+            Some(outcome) => Ok(outcome),
+            None => Err((state.name_taken()).map_or(LeaveError::Stopped, LeaveError::NameTaken)),
+        }
     }
 
     /// Starts a graceful leave. The node stops once it has handed over its data and announced
@@ -127,7 +144,7 @@ impl Handle {
     /// Stops the node immediately without notifying its peers, which see a crash. For a
     /// graceful shutdown, call [`Handle::leave_and_wait`].
     pub fn shutdown(&self) {
-        self.owner.stop();
+        self.owner.lock().stop();
     }
 
     /// Waits until the node has stopped, like [`std::thread::JoinHandle::join`]. It does not
@@ -144,7 +161,15 @@ impl Handle {
     /// The I/O error, if the node stopped because its socket failed. If it has lost its name,
     /// the kind is `AlreadyExists`, and the error wraps [`NameTaken`](crate::NameTaken).
     pub async fn join(&self) -> io::Result<()> {
-        self.owner.join().await
+        self.owner.ended().await?;
+        let state = self.owner.lock();
+        if let Some(error) = state.name_taken() {
+            return Err(io::Error::new(io::ErrorKind::AlreadyExists, error));
+        }
+        match state.node.outdated_cluster() {
+            Some(error) => Err(io::Error::new(io::ErrorKind::Unsupported, error)),
+            None => Ok(()),
+        }
     }
 
     /// Whether the node is running. [`Handle::read`] still works after it has stopped.

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::Handle;
+use crate::host::gate::Need;
 use crate::{AtomicBatch, Command, CommandError, Key, MapView, NotReplicated};
-
 
 /// # The shared map
 ///
@@ -48,7 +48,8 @@ impl Handle {
     /// keys deleted so far stay deleted.
     #[doc(alias = "clear", alias = "delete_range")]
     pub async fn delete_prefix(&self, prefix: &str) -> Result<usize, CommandError> {
-        self.owner.delete_prefix(prefix).await
+        self.owner.wait_for(Need::Map).await?;
+        self.owner.delete_held_prefix(prefix).await
     }
 
     /// Waits until `peers` other members hold every map write that this node has made so far,

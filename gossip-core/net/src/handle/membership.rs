@@ -5,9 +5,13 @@ use std::time::Duration;
 use gossip_core::Coordinate;
 
 use super::Handle;
-use crate::{Admission, Command, CommandError, Key, MemberFilter, MemberSnapshot, MemberWatch, NoAgreement, NodeId, Placement, Ring, RingWatch, StateView, Value, WriteError};
-
-
+use crate::host::member_views::Selection;
+use crate::host::waiters::Interest;
+use crate::host::waits::Waiter;
+use crate::{
+    Admission, Command, CommandError, Key, MemberFilter, MemberSnapshot, MemberWatch, NoAgreement,
+    NodeId, Placement, Ring, RingWatch, StateView, Value, WriteError,
+};
 
 /// # Members and attributes
 impl Handle {
@@ -44,7 +48,16 @@ impl Handle {
     /// [has found its cluster](crate::Readiness::has_joined).
     #[must_use]
     pub fn watch_members_where(&self, filter: MemberFilter) -> MemberWatch {
-        self.owner.watch_members(filter)
+        let waiter = Waiter::new(&self.owner, Interest::Item);
+        let is_held = filter.is_up_only();
+        let state = &mut *self.owner.lock();
+        (state.member_views).add(
+            &state.node,
+            waiter.id(),
+            Selection::Members(filter),
+            &mut state.waiters,
+        );
+        MemberWatch { waiter, is_held }
     }
 
     /// Sets an attribute of this node, such as `set("role", "db")`. It does not write the
@@ -115,7 +128,11 @@ impl Handle {
     /// its cluster.
     #[must_use]
     pub fn ring(&self, placement: impl Into<Placement>) -> Ring {
-        self.owner.ring(&placement.into())
+        let placement = placement.into();
+        Ring::new(self.read(|node| {
+            let sites = node.members().filter_map(|it| placement.site_of(&it));
+            sites.collect::<Vec<_>>()
+        }))
     }
 
     /// Watches [`Handle::ring`]: yields the current ring, and then the latest one whenever it
@@ -127,7 +144,18 @@ impl Handle {
     /// none. See [`placement`](gossip_core::placement).
     #[must_use]
     pub fn watch_ring(&self, placement: impl Into<Placement>) -> RingWatch {
-        self.owner.watch_ring(placement.into())
+        let waiter = Waiter::new(&self.owner, Interest::Item);
+        let previous = Ring::new([]);
+        let state = &mut *self.owner.lock();
+        let sites = Selection::Sites(placement.into());
+        state
+            .member_views
+            .add(&state.node, waiter.id(), sites, &mut state.waiters);
+        RingWatch {
+            waiter,
+            latest: None,
+            previous,
+        }
     }
 
     /// The estimated round-trip time between any two members. `None` if either has no

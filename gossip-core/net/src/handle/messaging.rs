@@ -1,13 +1,20 @@
 //! The handle methods for requests, messages and broadcasts.
 
+use std::pin::pin;
 use std::time::Duration;
 
-use gossip_core::AnswerToken;
+use gossip_core::hosting::{HostedRequests, MAX_QUERY_TIMEOUT, parse_topic};
+use gossip_core::{AnswerToken, QueryId};
 
 use super::Handle;
-use crate::{Answers, Command, Key, KeyError, Messages, NodeId, Queries, RequestError, SendError, Subscription, Targets, Value, WriteError};
-
-
+use crate::host::requests::reply::encode_value;
+use crate::host::requests::table::HeldQuery;
+use crate::host::waiters::Interest;
+use crate::host::waits::{Waiter, yield_on_error};
+use crate::{
+    Answers, Command, Key, KeyError, Messages, NodeId, Queries, RequestError, SendError,
+    Subscription, Targets, Value, WriteError,
+};
 
 /// # Requests and messages
 ///
@@ -44,9 +51,12 @@ impl Handle {
         payload: impl Into<Vec<u8>>,
         timeout: Duration,
     ) -> Result<Value, RequestError> {
-        self.owner
-            .request(to, topic.as_ref(), payload.into(), timeout)
-            .await
+        // Pinned here, because each wrapper that took it by value would hold a copy.
+        let request = pin!(
+            self.owner
+                .try_request(to, topic.as_ref(), payload.into(), timeout)
+        );
+        self.owner.counted_request(request).await
     }
 
     /// Sends a request to other members, and returns their answers as they arrive. See
@@ -69,8 +79,25 @@ impl Handle {
         payload: impl Into<Vec<u8>>,
         timeout: Duration,
     ) -> Result<Answers, SendError> {
-        self.owner
-            .query(targets, topic.as_ref(), payload.into(), timeout)
+        let (topic, payload) = (Key::new(topic.as_ref())?, Value::new(payload)?);
+        let waiter = Waiter::new(&self.owner, Interest::Item);
+        let id = QueryId(self.owner.lock().router.random_id(waiter.id()));
+        // Declared before the guard, because dropping it after an error takes the lock.
+        let source = Answers {
+            waiter,
+            query: id,
+            outcome: None,
+        };
+        let state = &mut *self.owner.lock();
+        (state.router).open_query(&mut state.node, id, source.waiter.id());
+        let query = HeldQuery {
+            targets,
+            topic,
+            payload,
+            deadline: state.now() + timeout.min(MAX_QUERY_TIMEOUT),
+        };
+        state.start_or_hold_query(id, query)?;
+        Ok(source)
     }
 
     /// Receives the queries that arrive for `topic` from now on, instead of the event queues.
@@ -84,7 +111,11 @@ impl Handle {
     /// # Errors
     /// The topic is not a valid key.
     pub fn queries(&self, topic: impl AsRef<str>) -> Result<Queries, KeyError> {
-        self.owner.queries(topic.as_ref())
+        let topic = parse_topic(topic.as_ref())?;
+        let waiter = Waiter::new(&self.owner, Interest::Item);
+        let state = &mut *self.owner.lock();
+        (state.router).serve(&mut state.node, topic.clone(), waiter.id());
+        Ok(Queries { waiter, topic })
     }
 
     /// Answers a query. See [`Command::Answer`].
@@ -94,7 +125,7 @@ impl Handle {
     /// was already answered, or the node has stopped. An answer that is too large also fails the
     /// request.
     pub fn answer(&self, token: AnswerToken, payload: impl Into<Vec<u8>>) -> Result<(), SendError> {
-        self.owner.answer(token, payload.into())
+        self.owner.send_reply(token, encode_value(payload.into()))
     }
 
     /// Sends a message to one member, and retransmits it until the member confirms it or
@@ -119,9 +150,17 @@ impl Handle {
         payload: impl Into<Vec<u8>>,
         timeout: Duration,
     ) -> Result<(), SendError> {
-        self.owner
-            .send_acked(to, topic.as_ref(), payload.into(), timeout)
-            .await
+        let topic = topic.as_ref();
+        let payload = payload.into();
+        let left = self
+            .owner
+            .wait_to_send(Some(to), topic, &payload, timeout)
+            .await;
+        let outcome = match left.and_then(|left| self.owner.begin_send(to, topic, payload, left)) {
+            Ok(wait) => wait.outcome().await,
+            Err(error) => Err(error),
+        };
+        yield_on_error(outcome).await
     }
 
     /// Sends a message to one member, best effort: it arrives at most once, and nothing reports
@@ -139,7 +178,13 @@ impl Handle {
         topic: impl AsRef<str>,
         payload: impl Into<Vec<u8>>,
     ) -> Result<(), SendError> {
-        self.owner.send(to, topic.as_ref(), payload.into())
+        let (topic, payload) = (Key::new(topic.as_ref())?, Value::new(payload)?);
+        let mut state = self.owner.lock();
+        if state.must_hold(Some(to)) {
+            state.node.check_request(&topic, &payload)?;
+            state.check_members()?;
+        }
+        Ok(state.command(Command::send(to, topic, payload))?)
     }
 
     /// Receives the direct messages of `topic` instead of [`Events`](crate::Events), starting with those that
@@ -154,7 +199,11 @@ impl Handle {
     /// # Errors
     /// The topic is not a valid key.
     pub fn messages(&self, topic: impl AsRef<str>) -> Result<Messages, KeyError> {
-        self.owner.messages(topic.as_ref())
+        let topic = parse_topic(topic.as_ref())?;
+        let waiter = Waiter::new(&self.owner, Interest::Item);
+        let state = &mut *self.owner.lock();
+        (state.router).receive(&mut state.node, topic.clone(), waiter.id());
+        Ok(Messages { waiter, topic })
     }
 
     /// Sends a payload to every other member. See
@@ -180,6 +229,12 @@ impl Handle {
     /// # Errors
     /// The topic is not a valid key.
     pub fn broadcasts(&self, topic: impl AsRef<str>) -> Result<Subscription, KeyError> {
-        self.owner.broadcasts(topic.as_ref())
+        let topic = parse_topic(topic.as_ref())?;
+        let waiter = Waiter::new(&self.owner, Interest::Item);
+        let state = &mut *self.owner.lock();
+        state
+            .router
+            .subscribe(&mut state.node, waiter.id(), Some(topic));
+        Ok(Subscription(waiter))
     }
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::Handle;
 use crate::{RequestError, Server, Value, WriteError};
 
-
 /// # Services
 ///
 /// The members that serve a topic share its keys, and a call goes to the owner of its key.
@@ -22,7 +21,7 @@ impl Handle {
     /// [`WriteError`] if the topic is invalid, the node's attributes are full, or it is leaving or
     /// has stopped.
     pub fn serve(&self, topic: impl AsRef<str>) -> Result<Server, WriteError> {
-        self.owner.serve(topic.as_ref(), Ok)
+        self.serve_with(topic.as_ref(), Ok)
     }
 
     /// Sends a request to the member that owns `key` among those that [serve](Handle::serve) the
@@ -52,10 +51,7 @@ impl Handle {
         timeout: Duration,
     ) -> Result<Value, RequestError> {
         let (topic, key) = (topic.as_ref(), key.as_ref());
-        let call = pin!(
-            self.calls
-                .call(&self.owner, topic, key, payload.into(), timeout)
-        );
+        let call = pin!(self.calls.call(self, topic, key, payload.into(), timeout));
         self.owner.counted_request(call).await
     }
 }

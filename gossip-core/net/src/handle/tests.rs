@@ -8,16 +8,16 @@ mod pump;
 mod queries;
 
 use std::cell::Cell;
-use std::pin::pin;
-use std::sync::atomic::{AtomicU32, AtomicU64};
-use std::sync::atomic::Ordering::SeqCst;
-use std::task::{Context, Poll, Waker, Wake};
 use std::io::ErrorKind;
 use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::sync::{Arc, LazyLock, Mutex};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, SystemTime};
 
-use gossip_core::hosting::{HostedEvents};
+use gossip_core::hosting::HostedEvents;
 use gossip_core::{CloseError, Command, CommandError, Instant, Key, Node, Value};
 
 use super::watches::prefix_watch::{MAX_KEYS_PER_STEP, PrefixSource};
@@ -27,9 +27,8 @@ use crate::host::start;
 use crate::host::state::Host;
 use crate::host::turn::driver::{Driver, Next};
 use crate::host::waits::EventStream;
-use crate::{Answers, Clock, Config, Faults, SpawnError};
 use crate::transport::Datagrams;
-
+use crate::{Answers, Clock, Config, Faults, Handle, SpawnError};
 
 trait PollWith: futures_core::Stream + Unpin {
     fn poll_with(&mut self, waker: &Waker) -> Poll<Option<Self::Item>> {
@@ -137,6 +136,15 @@ fn joining(store: Option<Box<dyn Storage>>) -> (Owner, EventStream, Driver) {
     .unwrap()
 }
 
+fn handle(owner: &Owner) -> Handle {
+    Handle {
+        owner: owner.clone(),
+        tls: None,
+        calls: Arc::default(),
+        _takeover: None,
+    }
+}
+
 fn turn(driver: &mut Driver) -> Next {
     driver.begin_turn();
     driver.poll_transmit(&mut Datagrams::new());
@@ -198,7 +206,8 @@ fn cancelled_waits_leave_no_waker_and_no_deadline() {
     {
         let wait = host.begin_agreement(&key).unwrap();
         let mut agreed = pin!(host.timeout(Duration::from_nanos(1), wait.reached()));
-        let mut joined = pin!(host.join());
+        let handle = handle(&host);
+        let mut joined = pin!(handle.join());
         for _ in 0..2 {
             assert!(poll(agreed.as_mut(), probe(&host, &wakeups)).is_pending());
             assert!(poll(joined.as_mut(), probe(&host, &wakeups)).is_pending());
@@ -242,7 +251,7 @@ fn a_flush_that_can_never_succeed_ends_with_the_node() {
     driver.finish(Ok(()));
     assert_eq!(wakeups.load(SeqCst), 1);
     assert_eq!(poll(flush, probe(&host, &wakeups)), Poll::Ready(None));
-    assert!(host.faults().store.unwrap().ends_with("disk full"));
+    assert!(handle(&host).faults().store.unwrap().ends_with("disk full"));
 }
 
 #[test]
@@ -274,7 +283,7 @@ fn a_replication_wait_is_woken_only_for_its_result() {
     assert!(poll(reached.as_mut(), probe(&host, &wakeups)).is_pending());
     turn(&mut driver);
     assert_eq!(wakeups.load(SeqCst), 0);
-    host.stop();
+    handle(&host).shutdown();
     assert_eq!(wakeups.load(SeqCst), 1);
     assert!(poll(reached, probe(&host, &wakeups)).is_ready());
 }
@@ -312,7 +321,8 @@ fn a_dropped_event_loop_hands_the_last_writes_to_the_store() {
 fn a_dropped_event_loop_ends_every_wait() {
     let (host, mut events, mut driver) = joining(None);
     let wakeups = Arc::default();
-    let mut joined = pin!(host.join());
+    let handle = handle(&host);
+    let mut joined = pin!(handle.join());
     assert!(poll(joined.as_mut(), probe(&host, &wakeups)).is_pending());
     turn(&mut driver);
     assert_eq!(wakeups.load(SeqCst), 0);
@@ -377,7 +387,7 @@ fn a_snapshot_is_read_in_steps_and_includes_the_writes_between_them() {
     assert_eq!(wakeups.load(SeqCst), 1, "the next step is scheduled");
     put_at(&host, "k0000", "new");
     put_at(&host, "k", "new");
-    host.delete(Key::new("k0001").unwrap()).unwrap();
+    handle(&host).delete(Key::new("k0001").unwrap()).unwrap();
     let entries = host.read(|node| crate::api::reads::entries(node, "k"));
     let snapshot = crate::api::items::MapUpdate::Snapshot(entries.into_iter().collect());
     assert_eq!(watch.poll_next(Waker::noop()), Poll::Ready(Some(snapshot)));
@@ -416,7 +426,10 @@ fn watches_are_woken_only_by_changes_of_their_view() {
         host.command(Command::Set { key, value }).unwrap();
     };
     let filter = crate::api::items::MemberFilter::all().attribute("role", "db");
-    let (mut members, mut keys) = (host.watch_members(filter), watch_unsynced(&host, "w/"));
+    let (mut members, mut keys) = (
+        handle(&host).watch_members_where(filter),
+        watch_unsynced(&host, "w/"),
+    );
     let wakeups = Arc::default();
     for is_first in [true, false] {
         assert_eq!(
@@ -467,7 +480,7 @@ fn a_prefix_watch_overtakes_a_writer_of_large_values() {
 #[test]
 fn events_are_diverted_only_while_a_consumer_exists() {
     let (host, mut events, _driver) = joining(None);
-    let (mut subscription, wakeups) = (host.subscribe(), Arc::default());
+    let (mut subscription, wakeups) = (handle(&host).subscribe(), Arc::default());
     assert!(subscription.poll_with(&probe(&host, &wakeups)).is_pending());
     host.command(put()).unwrap();
     assert_eq!(wakeups.load(SeqCst), 1);
@@ -478,8 +491,10 @@ fn events_are_diverted_only_while_a_consumer_exists() {
     assert!(!host.read(Node::is_diverting));
 }
 
-fn send_to_self(host: &Host, topic: &str) -> bool {
-    host.send(host.read(Node::id), topic, Vec::new()).is_ok()
+fn send_to_self(host: &Owner, topic: &str) -> bool {
+    handle(host)
+        .send(host.read(Node::id), topic, Vec::new())
+        .is_ok()
 }
 
 #[test]
@@ -489,11 +504,11 @@ fn the_unread_messages_of_dropped_receivers_are_bounded() {
         let _events = keeps_events.then_some(events);
         let topics = ["reply/0", "reply/1", "reply/2", "reply/3"];
         for topic in topics {
-            let _receiver = host.messages(topic).unwrap();
+            let _receiver = handle(&host).messages(topic).unwrap();
             assert!((0..1000).all(|_| send_to_self(&host, topic)));
         }
         let unread = topics.map(|topic| {
-            let mut receiver = host.messages(topic).unwrap();
+            let mut receiver = handle(&host).messages(topic).unwrap();
             (0..)
                 .take_while(|_| receiver.poll_with(Waker::noop()).is_ready())
                 .count()
@@ -513,7 +528,7 @@ fn without_events_only_topics_with_a_receiver_are_accepted() {
     assert!(send_to_self(&host, "job"));
     drop(events);
     assert!(!send_to_self(&host, "job"));
-    let mut receiver = host.messages("job").unwrap();
+    let mut receiver = handle(&host).messages("job").unwrap();
     assert!(receiver.poll_with(Waker::noop()).is_ready());
     assert!(send_to_self(&host, "job"));
 }
@@ -522,12 +537,15 @@ fn without_events_only_topics_with_a_receiver_are_accepted() {
 fn without_events_outcomes_do_not_accumulate() {
     let (host, events, _driver) = joining(None);
     drop(events);
-    let _receiver = host.messages("job").unwrap();
+    let _receiver = handle(&host).messages("job").unwrap();
     let (id, topic) = (gossip_core::MessageId(1), Key::new("job").unwrap());
     let to = host.read(Node::id);
     let send = Command::send_acked(id, to, topic, Value::default(), Duration::MAX);
     host.command(send).unwrap();
     while let Some(event) = host.lock().node.poll_event() {
-        assert!(!matches!(event, gossip_core::Event::MessageDelivered { .. }));
+        assert!(!matches!(
+            event,
+            gossip_core::Event::MessageDelivered { .. }
+        ));
     }
 }

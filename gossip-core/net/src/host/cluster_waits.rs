@@ -5,9 +5,8 @@
 use std::task::Poll;
 use std::time::Duration;
 
-use gossip_core::hosting::{HostedRequests};
-use gossip_core::{Command, CommandError, NodeId, Key, Value, MAX_QUERIES, QueryId, Instant};
-use gossip_core::hosting::MAX_QUERY_TIMEOUT;
+use gossip_core::hosting::{HostedRequests, MAX_QUERY_TIMEOUT};
+use gossip_core::{Command, CommandError, Instant, Key, MAX_QUERIES, NodeId, QueryId, Value};
 
 use super::gate::Need;
 use super::requests::table::HeldQuery;
@@ -15,7 +14,6 @@ use super::state::{Host, State};
 use super::waiters::Interest;
 use super::waits::Waiter;
 use crate::api::items::SendError;
-
 
 impl State {
     /// Whether a request or a message must wait. `None` stands for targets that are yet to be chosen.

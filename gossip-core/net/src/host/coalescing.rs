@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use gossip_core::Instant;
 
-
 /// The longest time that a write waits for a turn, and the period of turns under a stream. It
 /// exceeds the node's batching delay, so that the push is due in the turn that follows a write.
 pub(crate) const COALESCING_PERIOD: Duration = Duration::from_millis(3);

@@ -8,7 +8,6 @@ use gossip_core::{Instant, Node};
 
 use crate::api::durations::Durations;
 
-
 /// Measures the time from a change in a node's member table until a gossip exchange finds a peer
 /// with the same table, and the time since the last such exchange.
 #[derive(Debug, Default)]

@@ -13,7 +13,6 @@ use gossip_core::{CommandError, Readiness};
 
 use super::waiters::{Interest, Waiters};
 
-
 /// What an operation needs from the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {

@@ -2,33 +2,14 @@
 
 use std::task::Poll;
 
-use gossip_core::{CommandError, HandOver};
+use gossip_core::CommandError;
 
 use super::state::{Host, State};
 use super::waiters::Interest;
 use super::waits::Waiter;
-use crate::api::items::{LeaveError, NotReplicated};
-
+use crate::api::items::NotReplicated;
 
 impl Host {
-    /// Waits until the node has stopped, and returns the outcome of its leave.
-    ///
-    /// # Errors
-    /// [`LeaveError`] if the store, the event loop or the hand-over failed.
-    pub async fn left(&self) -> Result<HandOver, LeaveError> {
-        let ended = self.ended().await;
-        let state = self.lock();
-        if let Some(error) = &state.close_error {
-            return Err(LeaveError::Store(error.clone()));
-        }
-        ended.map_err(|error| LeaveError::EventLoop(error.to_string()))?;
-        match state.node.hand_over() {
-            Some(HandOver::Incomplete(unconfirmed)) => Err(LeaveError::Incomplete(unconfirmed)),
-            Some(outcome) => Ok(outcome),
-            None => Err((state.name_taken()).map_or(LeaveError::Stopped, LeaveError::NameTaken)),
-        }
-    }
-
     /// Starts to wait until `peers` members hold the node's writes.
     ///
     /// # Errors

@@ -7,10 +7,10 @@
 //! An `RwLock` would make all readers update one counter, and a sharded lock would make every
 //! writer lock all shards. Here a writer pays only for the threads that read since the last write.
 
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::ops::{Deref, DerefMut};
-use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 /// Threads take the slots in turn. Those that share one still read in parallel, but more slowly.
 const READER_SLOTS: usize = 64;

@@ -3,8 +3,8 @@
 //! The standard mutex is unfair: a thread that unlocks it and locks it again usually overtakes one
 //! that is asleep. Threads that write in a tight loop would then delay heartbeats.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
 
 /// Who asks for the lock.

@@ -8,15 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 
-use gossip_core::hosting::{HostedMembers};
-use gossip_core::{Generation, NodeId, Member, MemberSnapshot, Node, Status};
-use gossip_core::hosting::MembersRevision;
+use gossip_core::hosting::{HostedMembers, MembersRevision};
 use gossip_core::placement::Site;
+use gossip_core::{Generation, Member, MemberSnapshot, Node, NodeId, Status};
 
 use super::waiters::{WaiterId, Waiters};
 use crate::api::items::MemberFilter;
 use crate::api::placement::Placement;
-
 
 #[derive(Debug, Default)]
 pub(crate) struct MemberViews {

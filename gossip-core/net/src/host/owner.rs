@@ -1,14 +1,13 @@
 //! The reference that keeps a node running.
 
-use std::sync::Arc;
 use std::ops::Deref;
+use std::sync::Arc;
 use std::time::Duration;
 
-use gossip_core::hosting::Patience;
 use gossip_core::Standing;
+use gossip_core::hosting::Patience;
 
 use super::state::Host;
-
 
 /// The longest time for which a drop blocks, apart from closing a store.
 pub(crate) const DROP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -22,7 +21,7 @@ pub(crate) const HAND_OVER_TIMEOUT: Duration = DROP_TIMEOUT.saturating_sub(FLUSH
 /// A [`Host`] that keeps the node running. The node leaves its cluster when the last clone is
 /// dropped. The drop only begins the leave, and the event loop carries it out.
 #[derive(Clone, Debug)]
-pub struct Owner(Arc<LeaveOnDrop>);
+pub(crate) struct Owner(Arc<LeaveOnDrop>);
 
 impl Owner {
     pub(crate) fn new(host: Host) -> Self {

@@ -1,10 +1,10 @@
 //! Runs a future on the calling thread.
 
-use std::sync::Arc;
-use std::task::{Wake, Context, Poll, Waker};
 use std::pin::pin;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
 
 /// Blocks until `future` completes. Returns `None` if `timeout` elapses first.
 pub fn block_on<T>(timeout: Duration, future: impl Future<Output = T>) -> Option<T> {

@@ -1,8 +1,8 @@
 //! What an adapter supplies to a host: name resolution and storage.
 
-use std::sync::Arc;
 use std::fmt::Debug;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -12,9 +12,8 @@ use crate::api::faults::Faults;
 use crate::config::settings::SpawnError;
 use crate::transport::Monitor;
 
-
 /// Name resolution and address translation. Called with the node locked, so it must never block.
-pub trait Network: Debug + Send {
+pub(crate) trait Network: Debug + Send {
     /// Sets the waker to wake when [`poll_seeds`](Self::poll_seeds) has work. Waking it locks the
     /// node, so the methods of this trait must not do so.
     fn set_waker(&mut self, waker: Waker);

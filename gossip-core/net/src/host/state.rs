@@ -1,37 +1,37 @@
 //! The node's lock and the state behind it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak, MutexGuard};
-use std::task::Wake;
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::{Arc, MutexGuard, Weak};
+use std::task::Wake;
 use std::{io, thread};
 
-use gossip_core::hosting::{HostedLifecycle, HostedMap, HostedRequests};
-use gossip_core::{CloseError, Command, CommandError, Instant, UnixTime, Node, Readiness, ReplicationWait};
-use gossip_core::hosting::{Effect, Patience};
+use gossip_core::hosting::{Effect, HostedLifecycle, HostedMap, Patience};
+use gossip_core::{
+    CloseError, Command, CommandError, Instant, Node, Readiness, ReplicationWait, UnixTime,
+};
 
 use super::coalescing::Coalescer;
+use super::convergence::Convergence;
 use super::gate::{Gate, HasMembers};
 use super::leases::{Lease, Leased, Readers};
 use super::lock::{Caller, PriorityLock};
 use super::member_views::MemberViews;
-use super::requests::offers::Offers;
 use super::platform::{Network, Storage};
 use super::requests::counts::RequestCounts;
-use super::requests::table::Requests;
+use super::requests::offers::Offers;
 use super::requests::router::Router;
+use super::requests::table::Requests;
 use super::state_watchers::StateWatchers;
 use super::waiters::{Interest, Released, WaiterId, Waiters};
 use crate::api::clock::Clock;
-use super::convergence::Convergence;
 use crate::api::durations::Durations;
 use crate::api::faults::Faults;
 use crate::api::items::NameTaken;
 
-
-/// A shared reference to a node. Unlike an [`Owner`](super::owner::Owner), it does not keep it running.
+/// A shared reference to a node. Unlike an `Owner`, it does not keep it running.
 #[derive(Clone, Debug)]
 pub struct Host {
     state: Arc<PriorityLock<State>>,
@@ -166,7 +166,7 @@ impl Host {
 
     /// The address to which the node's socket is bound.
     #[must_use]
-    pub const fn local_addr(&self) -> SocketAddr {
+    pub(crate) const fn local_addr(&self) -> SocketAddr {
         self.local
     }
 

@@ -2,14 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use gossip_core::hosting::{state_watch_id, HostedMembers};
-use gossip_core::hosting::MembersRevision;
 use gossip_core::Node;
+use gossip_core::hosting::{HostedMembers, MembersRevision, state_watch_id};
 use gossip_core::member_state::StateWatcher;
 
 use super::leases::Leased;
 use super::waiters::{WaiterId, Waiters};
-
 
 #[derive(Debug, Default)]
 pub(crate) struct StateWatchers {

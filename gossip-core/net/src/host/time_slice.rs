@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use gossip_core::Instant;
 
-
 /// How long a stream stays ready. A count alone would let a slow consumer block for seconds.
 const MAX_SLICE: Duration = Duration::from_millis(1);
 

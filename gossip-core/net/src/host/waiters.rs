@@ -9,10 +9,8 @@ use std::mem;
 use std::ops::RangeInclusive;
 use std::task::Waker;
 
-use smallvec::SmallVec;
 use gossip_core::Instant;
-
-
+use smallvec::SmallVec;
 
 /// What a waiter waits for. The end of the node wakes every waiter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

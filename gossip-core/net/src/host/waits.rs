@@ -1,14 +1,14 @@
 //! The operations that wait. All of them are cancel-safe and independent of any runtime.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::future::poll_fn;
+use std::io;
 use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
-use std::io;
 
-use gossip_core::hosting::{HostedMembers};
-use gossip_core::{CommandError, Event, Key, Value, Readiness};
+use gossip_core::hosting::HostedMembers;
+use gossip_core::{CommandError, Event, Key, Readiness, Value};
 
 use super::gate::Need;
 use super::owner::Owner;
@@ -17,7 +17,6 @@ use super::time_slice::TimeSlice;
 use super::waiters::{Interest, WaiterId};
 use crate::api::items::NotReady;
 use crate::api::reads::{NoAgreement, agreed};
-
 
 /// A slot for one waker, which is cleared on drop.
 #[derive(Debug)]
@@ -76,7 +75,7 @@ impl Waiter {
         result
     }
 
-    /// Prepares a watch for a [`Current`](crate::handle::watches::current::Current), whose waker only sets a flag.
+    /// Prepares a watch for a [`Current`](crate::Current), whose waker only sets a flag.
     pub(crate) fn wake_immediately(&self) {
         self.lock().waiters.wake_immediately(self.id, self.interest);
     }
@@ -109,7 +108,7 @@ impl Drop for Waiter {
 ///
 /// # Errors
 /// The error of `result`.
-pub async fn yield_on_error<T, E>(result: Result<T, E>) -> Result<T, E> {
+pub(crate) async fn yield_on_error<T, E>(result: Result<T, E>) -> Result<T, E> {
     let mut must_yield = result.is_err();
     poll_fn(|cx| {
         if !std::mem::take(&mut must_yield) {
@@ -124,7 +123,7 @@ pub async fn yield_on_error<T, E>(result: Result<T, E>) -> Result<T, E> {
 
 /// The consumer of a node's event queue. It keeps the node running.
 #[derive(Debug)]
-pub struct EventStream {
+pub(crate) struct EventStream {
     waiter: Waiter,
     owner: Owner,
 }
@@ -136,7 +135,7 @@ impl EventStream {
     }
 
     /// Polls for the next event. `None` means that the node has ended and the queue is empty.
-    pub fn poll_next(&mut self, cx: &Context<'_>) -> Poll<Option<Event>> {
+    pub(crate) fn poll_next(&mut self, cx: &Context<'_>) -> Poll<Option<Event>> {
         poll_item(&self.waiter, cx.waker(), |state| state.node.poll_event())
     }
 }
@@ -184,23 +183,6 @@ impl Host {
         check_ready(&self.lock())
     }
 
-    /// Waits until the socket and the store are closed.
-    ///
-    /// # Errors
-    /// The error that ended the event loop, or one that wraps [`NameTaken`](crate::api::items::NameTaken)
-    /// or [`OutdatedCluster`](gossip_core::OutdatedCluster).
-    pub async fn join(&self) -> io::Result<()> {
-        self.ended().await?;
-        let state = self.lock();
-        if let Some(error) = state.name_taken() {
-            return Err(io::Error::new(io::ErrorKind::AlreadyExists, error));
-        }
-        match state.node.outdated_cluster() {
-            Some(error) => Err(io::Error::new(io::ErrorKind::Unsupported, error)),
-            None => Ok(()),
-        }
-    }
-
     /// Waits for the end of the event loop, and returns its outcome.
     pub(crate) async fn ended(&self) -> io::Result<()> {
         let outcome = |state: &mut State| match &state.phase {
@@ -216,7 +198,7 @@ impl Host {
     /// Limits a future's duration with the event loop's timer, for callers without a runtime.
     ///
     /// Returns `None` if `timeout` elapses first, or if the node ends, which stops the timer.
-    pub async fn timeout<T>(
+    pub(crate) async fn timeout<T>(
         &self,
         timeout: Duration,
         future: impl Future<Output = T>,
@@ -230,8 +212,7 @@ impl Host {
                 if state.has_ended() || state.now() >= deadline {
                     return Poll::Ready(None);
                 }
-                if !std::mem::replace(&mut is_armed, true)
-                    && !state.coalescer.has_turn_by(deadline)
+                if !std::mem::replace(&mut is_armed, true) && !state.coalescer.has_turn_by(deadline)
                 {
                     state.request_turn();
                 }
@@ -253,7 +234,7 @@ impl Host {
     /// Starts to track agreement on an attribute.
     ///
     /// # Errors
-    /// As [`Node::begin_wait`](gossip_core::Node::begin_wait), or [`CommandError::Stopped`].
+    /// As `begin_wait` of the node, or [`CommandError::Stopped`].
     pub fn begin_agreement<'a>(&'a self, key: &'a Key) -> Result<AgreementWait<'a>, CommandError> {
         let mut state = self.lock();
         if !state.is_running() {

@@ -6,7 +6,6 @@ use gossip_core::{Sample, SampleKind};
 
 use crate::api::durations::Durations;
 
-
 /// A metric with its current samples, as a handle's `metric_list` returns it.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]

@@ -4,7 +4,6 @@ use std::fmt::Write;
 
 use super::list::Metric;
 
-
 /// Renders the Prometheus text format, version 0.0.4.
 #[must_use]
 pub fn exposition(metrics: &[Metric]) -> String {
@@ -40,8 +39,8 @@ fn quoted(value: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use crate::metrics::list::merged;
     use super::*;
+    use crate::metrics::list::merged;
 
     #[test]
     fn a_metric_is_described_once_and_its_labels_are_quoted() {

@@ -7,8 +7,6 @@ use gossip_core::Seed;
 
 use crate::address::interfaces::parse_address;
 
-
-
 /// The address that Debian's hosts file gives the host's own name. Other hosts resolve that name to
 /// a real address.
 pub(crate) const OWN_HOST: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 1));

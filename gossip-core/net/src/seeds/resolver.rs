@@ -1,22 +1,20 @@
 //! Periodic resolution of seed names.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::{io, thread};
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::task::Waker;
 use std::time::Duration;
+use std::{io, thread};
 
 use gossip_core::logging::{Logger, escape, log, log_limited};
 use gossip_core::{Instant, Node, Seed, SeedList};
 
-use crate::config::settings::{Config, SpawnError};
-use crate::api::faults::Faults;
 use super::lookup;
 use crate::address::mapping::AddressMap;
-
-
+use crate::api::faults::Faults;
+use crate::config::settings::{Config, SpawnError};
 
 /// The maximum number of concurrent lookups. Each has a thread, because the system resolver blocks.
 const MAX_LOOKUPS: usize = 16;

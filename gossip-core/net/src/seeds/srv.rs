@@ -1,7 +1,7 @@
 //! DNS SRV lookups, which the system resolver does not offer.
 
-use std::{io, thread};
 use std::net::SocketAddr;
+use std::{io, thread};
 
 use hickory_resolver::config::{ResolverConfig, ResolverOpts};
 use hickory_resolver::lookup::Lookup;
@@ -9,7 +9,6 @@ use hickory_resolver::net::NetError;
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::proto::rr::{Name, RData};
 use hickory_resolver::{Resolver, system_conf};
-
 
 /// The maximum number of targets that are resolved for one name.
 const MAX_TARGETS: usize = 32;

@@ -6,8 +6,6 @@ use tokio::runtime;
 
 use crate::Clock;
 
-
-
 /// A clock that follows a tokio runtime, for `#[tokio::test(start_paused = true)]` and turmoil.
 ///
 /// Pass it to [`Builder::clock`](crate::Builder::clock), and connect the nodes with a

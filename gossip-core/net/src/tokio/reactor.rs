@@ -9,9 +9,9 @@ use std::task::{Context, Poll, Waker, ready};
 use tokio::io::{Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
-use crate::reactor::{DatagramSocket, Direction, Listener, Reactor, SockRef, Stream, connect_result};
-
-
+use crate::reactor::{
+    DatagramSocket, Direction, Listener, Reactor, SockRef, Stream, connect_result,
+};
 
 /// Registers sockets with the current tokio runtime.
 #[derive(Clone, Copy, Debug, Default)]

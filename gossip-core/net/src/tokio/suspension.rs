@@ -11,7 +11,6 @@ use std::time::Duration;
 use tokio::task::yield_now;
 use tokio::time::Sleep;
 
-
 /// A timer that is later than this may have been delayed by a suspension.
 const MAX_TIMER_LAG: Duration = Duration::from_millis(10);
 

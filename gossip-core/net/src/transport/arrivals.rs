@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::config::settings::Config;
 
-
 /// The number of hosts that are recorded. Further members are judged by their routes.
 const MAX_HOSTS: usize = 1024;
 

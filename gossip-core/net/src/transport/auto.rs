@@ -7,12 +7,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use super::{TransportStats, Datagrams, Monitor, Transport};
 use super::connection_pool::Route;
 use super::tcp::Tcp;
 use super::udp::Udp;
-
-
+use super::{Datagrams, Monitor, Transport, TransportStats};
 
 #[derive(Debug)]
 pub(crate) struct Auto {

@@ -4,17 +4,15 @@ use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
 
-use super::{Transport, TransportKind, socket};
-use crate::config::settings::{Config, SpawnError};
 use super::auto::Auto;
-use crate::address::placement::Placement;
-use crate::reactor::Reactor;
 use super::tcp::{self, Tcp};
 use super::tls::Tls;
 use super::udp::Udp;
+use super::{Transport, TransportKind, socket};
 use crate::address::interfaces;
-
-
+use crate::address::placement::Placement;
+use crate::config::settings::{Config, SpawnError};
+use crate::reactor::Reactor;
 
 /// How many further ports `auto` tries if TCP is in use on the one that the system chose for UDP.
 const MAX_PORT_RETRIES: usize = 32;

@@ -24,7 +24,10 @@ mod slots;
 mod timers;
 
 pub use action::{Action, CloseReason, ConnectionId, Route};
-pub use frame::{Decoder, Frame, MAX_PAYLOAD_BYTES, Preamble, StreamError, encode_datagram, preamble};
-pub use crate::config::stream_limits::StreamLimits;
-pub use super::stream_statistics::StreamStatistics;
+pub use frame::{
+    Decoder, Frame, MAX_PAYLOAD_BYTES, Preamble, StreamError, encode_datagram, preamble,
+};
 pub use pool::{Mode, Options, Pool};
+
+pub use super::stream_statistics::StreamStatistics;
+pub use crate::config::stream_limits::StreamLimits;

@@ -8,9 +8,9 @@ use std::task::{Context, Poll, ready};
 
 use socket2::Socket;
 
-use crate::reactor::{DatagramSocket, Direction, Listener, Reactor, SockRef, Stream, connect_result};
-
-
+use crate::reactor::{
+    DatagramSocket, Direction, Listener, Reactor, SockRef, Stream, connect_result,
+};
 
 /// A reactor that registers nothing.
 #[derive(Debug)]

@@ -1,14 +1,13 @@
 //! The trait that every transport implements.
 
-use std::sync::Arc;
+use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
-use std::io;
 
 use super::datagrams::Datagrams;
 use super::stats::Monitor;
-
 
 /// Carries a node's datagrams, in batches.
 ///

@@ -1,19 +1,17 @@
 //! A network in memory, for tests.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
-use std::io::{self, ErrorKind};
 
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use super::datagrams::Datagrams;
 use super::interface::Transport;
-
-
 
 const MAX_ENDPOINT_DATAGRAMS: usize = 4096;
 const MAX_ENDPOINT_BYTES: usize = 4 << 20;

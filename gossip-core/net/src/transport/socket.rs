@@ -5,7 +5,6 @@ use std::net::{SocketAddr, UdpSocket};
 
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
-
 /// Binds a nonblocking socket. An IPv6 socket is dual stack regardless of the system's default.
 pub(crate) fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
     let domain = Domain::for_address(address);

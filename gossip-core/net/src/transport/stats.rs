@@ -6,7 +6,6 @@ use std::net::SocketAddr;
 use super::settings::TransportKind;
 use super::stream_statistics::StreamStatistics;
 
-
 /// The state and the counters of a node's transport.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]

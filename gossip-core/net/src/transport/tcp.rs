@@ -15,25 +15,23 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use connection::{Connection, Phase};
 use gossip_core::Instant;
 use gossip_core::logging::{Logger, log, log_limited};
+use published::Published;
+use ready::ReadyQueue;
+pub(crate) use socket::listen;
 use socket2::SockRef;
 
-use super::{Datagrams, Monitor, Transport, TransportKind};
-use crate::config::settings::Config;
 use super::arrivals::Arrivals;
 use super::connection_pool::{Action, ConnectionId, Mode, Options, Pool, Route};
 use super::detached::{Detached, NoReactor};
-use crate::address::mapping::AddressMap;
-use crate::reactor::{Listener, Reactor};
 use super::refusals::Refusals;
 use super::tls::Tls;
-use connection::{Connection, Phase};
-use published::Published;
-use ready::ReadyQueue;
-
-
-pub(crate) use socket::listen;
+use super::{Datagrams, Monitor, Transport, TransportKind};
+use crate::address::mapping::AddressMap;
+use crate::config::settings::Config;
+use crate::reactor::{Listener, Reactor};
 
 /// The bytes read from one connection before the next one has its turn.
 const READ_BYTES: usize = 32 << 10;

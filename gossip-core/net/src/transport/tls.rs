@@ -25,17 +25,16 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use crate::config::tls::{TlsError, TlsFiles, TlsStatus};
+#[cfg(not(feature = "tls"))]
+pub(crate) use disabled::Session;
 #[cfg(not(feature = "tls"))]
 use disabled::Shared;
 #[cfg(feature = "tls")]
+pub(crate) use session::Session;
+#[cfg(feature = "tls")]
 use shared::Shared;
 
-
-#[cfg(not(feature = "tls"))]
-pub(crate) use disabled::Session;
-#[cfg(feature = "tls")]
-pub(crate) use session::Session;
+use crate::config::tls::{TlsError, TlsFiles, TlsStatus};
 
 /// A node's TLS credentials and status. Clones share them.
 #[derive(Clone, Debug)]

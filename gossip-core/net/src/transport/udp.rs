@@ -21,8 +21,6 @@ use std::time::Instant;
 use quinn_udp::UdpSocketState;
 use socket2::SockRef;
 
-use crate::config::settings::Config;
-use super::{Datagrams, Monitor, Transport};
 use self::error_queue::ErrorQueue;
 use self::monitor::UdpMonitor;
 use self::receive::Receiver;
@@ -30,9 +28,9 @@ use self::send::Sender;
 use self::stall::Stall;
 use super::arrivals::Arrivals;
 use super::detached::Detached;
+use super::{Datagrams, Monitor, Transport};
+use crate::config::settings::Config;
 use crate::reactor::{DatagramSocket, Direction, Reactor};
-
-
 
 /// How often a reactor may find a full socket writable before the transport stops relying on it.
 /// After an ICMP error, tokio takes the socket as closed for writing, and so as ready for ever.

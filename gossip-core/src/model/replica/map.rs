@@ -199,7 +199,7 @@ impl Map {
     }
 
     /// A hash of the writes that give shared keys a value.
-    #[cfg(any(test, feature = "std"))]
+    #[cfg(any(test, feature = "unstable-hosting"))]
     pub(crate) const fn shared_hash(&self) -> u64 {
         self.writes.slab().shared_hash()
     }

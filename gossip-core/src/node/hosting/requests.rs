@@ -182,14 +182,14 @@ impl HostedRequests for Node {
     }
 
     fn own_token(&self, number: u64) -> AnswerToken {
-let [a, b, c, d, e, f, ..] = number.to_le_bytes();
-AnswerToken {
-asker: self.id(),
-ticket: Ticket([a, b, c, d, e, f]),
-}
+        let [a, b, c, d, e, f, ..] = number.to_le_bytes();
+        AnswerToken {
+            asker: self.id(),
+            ticket: Ticket([a, b, c, d, e, f]),
+        }
     }
 
     fn is_own_token(&self, token: AnswerToken) -> bool {
-token.asker == self.id()
+        token.asker == self.id()
     }
 }

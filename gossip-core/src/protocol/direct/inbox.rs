@@ -22,7 +22,7 @@ const MAX_UNPOLLED_MESSAGES: usize = 1024;
 
 /// The maximum length of the common queue with the messages of released topics. One full topic
 /// always fits on top of its own limit.
-#[cfg(feature = "std")]
+#[cfg(feature = "unstable-hosting")]
 const MAX_RETAINED_MESSAGES: usize = 2 * MAX_UNPOLLED_MESSAGES;
 
 /// A session is forgotten after this long without traffic. It is well above the time for which a
@@ -38,7 +38,7 @@ pub(crate) struct Inbox {
     /// consumer blocks no other.
     claimed: BTreeMap<Key, Unpolled>,
     /// The claimed topics whose consumers may have found them empty, and must look again.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     due: alloc::collections::BTreeSet<Key>,
     /// Whether the common queue has lost its consumer. It then only keeps messages for later claims.
     is_closed: bool,
@@ -159,7 +159,7 @@ impl Inbox {
         payload: Value,
     ) {
         count(&mut effects.metrics.messages_received);
-        #[cfg(feature = "std")]
+        #[cfg(feature = "unstable-hosting")]
         if self.claimed.get(&topic).is_some_and(VecDeque::is_empty) {
             self.due.insert(topic.clone());
         }
@@ -198,7 +198,7 @@ impl Inbox {
 }
 
 /// Topics with their own consumer.
-#[cfg(feature = "std")]
+#[cfg(feature = "unstable-hosting")]
 impl Inbox {
     /// Gives a topic its own queue, and moves its unpolled messages there.
     pub(crate) fn claim(&mut self, topic: &Key) {

@@ -421,22 +421,22 @@ impl Sender {
     }
 
     /// Reserves a message's outcome for [`Sender::poll_claimed`].
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn claim(&mut self, id: MessageId) {
         self.claimed.insert(id);
     }
 
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn unclaim(&mut self, id: MessageId) {
         self.claimed.remove(&id);
     }
 
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) const fn has_claimed(&self) -> bool {
         !self.claimed_outcomes.is_empty()
     }
 
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn poll_claimed(&mut self) -> Option<(MessageId, Result<(), SendFailure>)> {
         self.claimed_outcomes.pop()
     }

@@ -149,7 +149,7 @@ impl Push {
     }
 
     /// Pushes this node's log from its start, in every dissemination mode.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn push_whole_log(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         self.push_after(env, members, effects, 0, env.config.push_trees);
     }

@@ -193,7 +193,7 @@ impl Watches {
     ///
     /// # Errors
     /// [`CommandError::TooManyWatched`].
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn begin_wait(
         &mut self,
         env: &Env,
@@ -254,7 +254,7 @@ impl Watches {
     }
 
     /// Unregisters a waiter.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn end_wait(&mut self, members: &mut Members, key: &Key) {
         if let Some(watch) = self.0.iter_mut().find(|watch| watch.key == *key) {
             debug_assert!(watch.waits > 0, "each wait ends once");

@@ -79,7 +79,7 @@ impl Departure {
     }
 
     /// Whether the leave has interrupted a join that has not timed out.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn awaits_seeds(&self, env: &Env) -> bool {
         !self.knows_cluster && env.now < self.joins_until
     }

@@ -8,7 +8,7 @@ use core::net::SocketAddr;
 use super::machine::Local;
 use super::standing::Standing;
 use crate::api::seed::SeedList;
-#[cfg(feature = "std")]
+#[cfg(feature = "unstable-hosting")]
 use crate::base::time::Instant;
 use crate::context::{Env, Members};
 
@@ -103,7 +103,7 @@ pub(super) struct Tracker {
     /// The seed addresses that lead back to this node, although it advertises another one.
     aliases: Vec<SocketAddr>,
     /// When the seeds that were set last have had as long to answer as those at a start.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     answer_deadline: Option<Instant>,
 }
 
@@ -186,7 +186,7 @@ impl Local {
     }
 
     /// The readiness that a lone node would have if it had started with its current seeds.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn lone_readiness(&self, env: &Env) -> Readiness {
         let (tracker, seeds) = (&self.readiness, &env.config.seeds);
         let expects_answer =
@@ -201,7 +201,7 @@ impl Local {
     }
 
     /// Gives new seeds time to answer.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn on_seeds_changed(&mut self, env: &Env) {
         self.readiness.answer_deadline = Some(env.in_intervals(JOIN_IDLE_INTERVALS));
     }

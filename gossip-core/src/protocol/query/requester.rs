@@ -7,7 +7,7 @@
 //! - A target counts as having refused only if it cannot have served the request (rule Q7).
 //! - Starting, answering and ending a request take O(log n) for n open ones.
 
-#[cfg(feature = "std")]
+#[cfg(feature = "unstable-hosting")]
 use alloc::collections::VecDeque;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -58,7 +58,7 @@ struct Open {
     deadlines: BTreeSet<(Instant, u64)>,
     budgets: Tally<Budget>,
     /// The results that [`Requester::poll_result`] has yet to return.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     results: VecDeque<(QueryId, Result<Value, NoAnswer>)>,
 }
 
@@ -87,13 +87,16 @@ impl Budget {
 pub(crate) enum Report {
     Events,
     /// Through [`Requester::poll_result`]. Such a query has one target.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     Result,
 }
 
 /// The reason why a target has not answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "unstable-hosting"), allow(unreachable_pub, reason = "exported by `hosting`"))]
+#[cfg_attr(
+    not(feature = "unstable-hosting"),
+    allow(unreachable_pub, reason = "exported by `hosting`")
+)]
 pub enum NoAnswer {
     /// It was not asked, because it was not up.
     NotUp,
@@ -369,7 +372,7 @@ impl Requester {
                 from,
                 payload,
             }),
-            #[cfg(feature = "std")]
+            #[cfg(feature = "unstable-hosting")]
             Report::Result => {
                 let result = (query.id, Ok(payload));
                 self.open.results.push_back(result);
@@ -452,7 +455,7 @@ impl Requester {
     }
 
     /// Ends a query without a report, because nothing waits for its answers.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn cancel(&mut self, effects: &mut Effects, id: QueryId) {
         if let Some(first) = self.open.numbers.get(&id).copied() {
             self.remove(effects, first);
@@ -485,7 +488,7 @@ impl Requester {
                     missing,
                 });
             }
-            #[cfg(feature = "std")]
+            #[cfg(feature = "unstable-hosting")]
             Report::Result => {
                 if let Some((_, reason)) = missing.next() {
                     self.open.results.push_back((query.id, Err(reason)));
@@ -510,20 +513,20 @@ impl Requester {
         Some(query)
     }
 
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn has_result(&self) -> bool {
         !self.open.results.is_empty()
     }
 
     /// The next result of a query with [`Report::Result`].
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn poll_result(&mut self) -> Option<(QueryId, Result<Value, NoAnswer>)> {
         self.open.results.pop_front()
     }
 
     /// Frees the memory of finished queries if none is open.
     pub(super) fn release_if_idle(&mut self) {
-        #[cfg(feature = "std")]
+        #[cfg(feature = "unstable-hosting")]
         if self.has_result() {
             return;
         }

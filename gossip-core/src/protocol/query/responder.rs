@@ -71,7 +71,7 @@ struct OpenRequest {
     /// The latest time at which the requester may stop waiting.
     until: Instant,
     /// How long before `until` it may do so, because the request has waited in the socket.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     waited: Duration,
 }
 
@@ -204,7 +204,7 @@ impl Responder {
                 .len()
                 .saturating_add(request.payload.len()),
             until,
-            #[cfg(feature = "std")]
+            #[cfg(feature = "unstable-hosting")]
             waited: request.waited,
         };
         self.open.insert(token, open);
@@ -337,29 +337,29 @@ impl Responder {
     }
 
     /// Refuses an open request that the application will never see.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn abandon(&mut self, env: &Env, token: AnswerToken) -> Option<Reply> {
         self.close(env, token, Outcome::Refused)
     }
 
     /// Admits new requests only for these topics, or for all if `None`.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn set_served(&mut self, topics: Option<BTreeSet<Key>>) {
         self.served = topics;
     }
 
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) const fn served_mut(&mut self) -> Option<&mut BTreeSet<Key>> {
         self.served.as_mut()
     }
 
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) const fn set_own_requests(&mut self, unanswered: usize) {
         self.has_own_requests = unanswered > 0;
     }
 
     /// The earliest time at which the sender of an open request may stop waiting.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn expiry(&self, token: AnswerToken) -> Option<Instant> {
         let open = self.open.requests.get(&token)?;
         Some(open.until - open.waited)

@@ -128,7 +128,7 @@ impl SharedMap {
     }
 
     /// The replica, for its prefix watches.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) const fn map_mut(&mut self) -> &mut Map {
         &mut self.map
     }

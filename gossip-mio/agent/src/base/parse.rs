@@ -9,9 +9,8 @@ use std::time::Duration;
 use anstream::ColorChoice;
 use clap::ArgMatches;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use gossip_mio::gossip_core::Event;
 use gossip_mio::gossip_core::{
-    AddressRange, AddressRangeError, Compression, Encryption, Key, MAX_KEY, MAX_VALUE, Value,
+    AddressRange, AddressRangeError, Compression, Encryption, Event, Key, MAX_KEY, MAX_VALUE, Value,
 };
 
 use crate::base::invisible::is_easily_overlooked;

@@ -3,9 +3,9 @@
 use std::io;
 use std::time::Duration;
 
-use gossip_net::internal::read_bounded_page;
 use gossip_mio::gossip_core::map::Reading;
 use gossip_mio::gossip_core::{self, Key, MAX_VALUE, Node};
+use gossip_net::internal::read_bounded_page;
 
 use super::Control;
 use crate::api::Timed;

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
-pub(super) use gossip_net::internal::exposition;
 use gossip_net::Metric;
+pub(super) use gossip_net::internal::exposition;
 use gossip_net::internal::{count, float, merged};
 
 use super::Control;

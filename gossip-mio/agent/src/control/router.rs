@@ -7,10 +7,10 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use gossip_mio::NotStored;
-use gossip_net::internal::complete;
 use gossip_mio::gossip_core::{
     self, Command, CommandError, Key, MAX_MAP_VALUE, Name, Node, NodeId, Policy, QueryId,
 };
+use gossip_net::internal::complete;
 use serde::Serialize;
 
 use super::events::notice;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use gossip_net::internal::beyond_grace;
 use gossip_mio::gossip_core::{Capability, Name, Node, Status as MemberStatus};
+use gossip_net::internal::beyond_grace;
 
 use super::Control;
 use super::views::lacked_by;

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use gossip_mio::Handle;
-use gossip_net::MemberFilter;
 use gossip_mio::gossip_core::{Admission, Command, Key, Value};
+use gossip_net::MemberFilter;
 
 use crate::base::failure::Failure;
 use crate::output::log;

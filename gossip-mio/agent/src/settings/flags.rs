@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use clap::{Args, Command, FromArgMatches};
 use gossip_mio::TransportKind;
-use gossip_net::internal::config_file::Advertise;
 use gossip_mio::gossip_core::{AddressRange, Compression, Encryption, Key, Name, Value};
+use gossip_net::internal::config_file::Advertise;
 
 use super::environment::Environment;
 use super::sources::Piped;

@@ -24,15 +24,20 @@ mod trial;
 mod warnings;
 
 use std::collections::BTreeMap;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use gossip_net::internal::config_file::value::{choice, path, plain, table};
-use gossip_net::internal::config_file::{ConfigFile, Incomplete, ProtocolTable};
+pub(crate) use catalog::tuning_key;
+pub(crate) use flags::Flags;
 use gossip_mio::gossip_core::{self, Encryption, Key, Name, Preset, Value};
 use gossip_mio::{Config, SpawnError, Store, TlsError, TransportKind};
+use gossip_net::internal::config_file::value::{choice, path, plain, table};
+use gossip_net::internal::config_file::{ConfigFile, Incomplete, ProtocolTable};
+use http::Http;
+use ready::Ready;
+use rule::Rule;
 use serde::{Deserialize, Serialize};
+pub(crate) use sources::Sources;
 use toml::Table;
 
 use crate::base::failure::Failure;
@@ -41,13 +46,6 @@ use crate::output::report::Format;
 use crate::storage::keys::{self, Consent, KeyFile};
 use crate::storage::roster::Roster;
 use crate::storage::store;
-use http::Http;
-use ready::Ready;
-use rule::Rule;
-
-pub(crate) use catalog::tuning_key;
-pub(crate) use flags::Flags;
-pub(crate) use sources::Sources;
 
 /// The agent's settings. All keys are optional, but [`start`] demands some choices.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use gossip_net::internal::config_file::TlsTable;
 use gossip_mio::{Config, SpawnError, Tls};
+use gossip_net::internal::config_file::TlsTable;
 
 /// The TLS flags.
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]

@@ -361,7 +361,9 @@ fn the_example_in_the_error_for_any_number_size_or_duration_is_valid() {
         });
     let mut examples = Vec::new();
     for (key, value) in sections {
-        let is_duration = value.as_str().and_then(gossip_net::internal::config_file::parse_duration);
+        let is_duration = value
+            .as_str()
+            .and_then(gossip_net::internal::config_file::parse_duration);
         let wrong = match value {
             toml::Value::Integer(_) | toml::Value::Float(_) => "'64M'",
             _ if is_duration.is_some() => "2000",

@@ -6,13 +6,13 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
 
-use gossip_net::{StreamStatistics, TransportKind};
+use TransportKind::{Auto, Tcp, Udp};
 use gossip_mio::gossip_core::{Command, Compression, Event, Key, Status, Value};
 use gossip_mio::{Config, Events, Handle, SpawnError, spawn};
 use gossip_net::transport::connection_pool::{MAX_PAYLOAD_BYTES, encode_datagram, preamble};
+use gossip_net::{StreamStatistics, TransportKind};
 
 use super::{LIMIT, poll_until, wait_for};
-use TransportKind::{Auto, Tcp, Udp};
 
 struct Member {
     handle: Handle,

@@ -22,7 +22,6 @@ use super::facts::{Facts, MAX_PEERS, Route};
 use crate::address::advertise::{is_guest_bridge, is_routable};
 use crate::address::interfaces::Interface;
 
-
 /// The number of its own addresses that a node remembers, to return to them and to recognise
 /// members on its host.
 const MAX_HELD: usize = 8;

@@ -6,10 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 use gossip_core::{Node, Status};
 
 use crate::address::advertise::{ELSEWHERE, Network};
-use crate::transport::arrivals::Arrivals;
 use crate::address::interfaces::Interface;
-
-
+use crate::transport::arrivals::Arrivals;
 
 /// The number of seeds, and of members' hosts, whose routes one decision looks up.
 pub(super) const MAX_PEERS: usize = 16;

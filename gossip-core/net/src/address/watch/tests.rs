@@ -4,9 +4,8 @@ use gossip_core::{Name, NodeId, UnixTime};
 
 use super::facts::Peer;
 use super::*;
-use crate::address::advertise::{self};
 use crate::address::advertise::tests::Mock;
-
+use crate::address::advertise::{self};
 
 const BOTH: &str = "wan=192.0.2.1 vpn=10.0.0.1";
 const PUBLIC: &str = "wan=192.0.2.1";

@@ -12,8 +12,6 @@ use gossip_core::{Node, NodeId, Standing, Status};
 
 use crate::address::interfaces::Interface;
 
-
-
 /// A neighbour counts as answering if it was heard within this many gossip intervals.
 const ANSWERING_INTERVALS: u32 = 3;
 

@@ -1,9 +1,8 @@
 //! Replaces `secrets` in a build that cannot encrypt, which refuses those settings.
 
+use gossip_core::Config;
 use serde::de::{Error, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize};
-use gossip_core::Config;
-
 
 const UNSUPPORTED: &str = "this build cannot encrypt: enable the `encryption` feature";
 

@@ -2,10 +2,15 @@
 
 use std::time::Duration;
 
-use gossip_core::{AddressRange, Admission, Compression, Config, Dissemination, Mode, Name, PhiModel};
+use gossip_core::{
+    AddressRange, Admission, Compression, Config, Dissemination, Mode, Name, PhiModel,
+};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::value::{duration, list, plain, some_choice, some_size, table_like, timeout, write_duration, write_timeout};
+use super::value::{
+    duration, list, plain, some_choice, some_size, table_like, timeout, write_duration,
+    write_timeout,
+};
 
 /// Declares each tuning field once, for its key and for the copies to and from [`Config`].
 macro_rules! tuning_fields {
@@ -132,4 +137,3 @@ impl AdmitTable {
         admit
     }
 }
-

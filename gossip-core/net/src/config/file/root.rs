@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use gossip_core::{Key, Name, Preset, Value};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
-use gossip_core::{Preset, Name, Key, Value};
 
 use super::node_tables::{AdmitTable, ProtocolTable};
 use super::secrets::{self, Keys};
 use super::sections::{Advertise, DEFAULT_PORT, EncryptionTable, TlsTable, bind};
-use super::value::{choice, duration, name, plain, size, some_choice, table, with_key, write_duration};
+use super::value::{
+    choice, duration, name, plain, size, some_choice, table, with_key, write_duration,
+};
 use crate::config::settings::Config;
 use crate::config::stream_limits::StreamLimits;
 use crate::transport::TransportKind;
-
-
 
 /// Loopback, so that a node is not exposed unless its configuration says so.
 const DEFAULT_BIND: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), DEFAULT_PORT);

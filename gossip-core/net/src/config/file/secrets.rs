@@ -1,12 +1,10 @@
 //! The secret keys and the encryption level. No message quotes the input.
 
+use gossip_core::{Config, Encryption, SecretKey};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use gossip_core::{Config, Encryption, SecretKey};
 
 use super::value::read;
-
-
 
 /// The text that is written in place of a secret key. It is not a valid key, so the output cannot
 /// be read back as a configuration without encryption.

@@ -1,9 +1,9 @@
 //! The addresses and the tables of a [`ConfigFile`](super::ConfigFile).
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
-use std::path::PathBuf;
 
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -13,8 +13,6 @@ use super::value::{Plain, duration, path, plain, read, size, table_like, write_d
 use crate::config::advertise::{AdvertiseError, AdvertisedHost};
 use crate::config::stream_limits::StreamLimits;
 use crate::config::tls::TlsFiles;
-
-
 
 /// The port of a `bind` address that has none.
 pub const DEFAULT_PORT: u16 = 7946;

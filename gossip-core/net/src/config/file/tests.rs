@@ -1,15 +1,19 @@
 use std::time::Duration;
 
+use gossip_core::{
+    Config, ConfigError, Dissemination, Identity, Instant, Key, Mode, Name, Node, PhiModel,
+    UnixTime, Value,
+};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
-use gossip_core::{Config, ConfigError, Identity, Instant, Node, UnixTime, Dissemination, Key, Mode, Name, PhiModel, Value};
 
 use super::units::{format_duration, parse_duration, parse_size};
 
-
-
 fn parse(mut json: Json) -> serde_json::Result<crate::Config> {
-    json.as_object_mut().unwrap().entry("name").or_insert(json!("a"));
+    json.as_object_mut()
+        .unwrap()
+        .entry("name")
+        .or_insert(json!("a"));
     serde_json::from_value(json)
 }
 
@@ -77,13 +81,18 @@ fn missing_fields_follow_the_preset_and_the_fields_that_bound_them() {
     assert_eq!(read(json!({})), Config::lan());
     let mut expected = Config::wan();
     expected.fanout = 5;
-    assert_eq!(read(json!({ "protocol": { "fanout": 5 }, "preset": "wan" })), expected);
+    assert_eq!(
+        read(json!({ "protocol": { "fanout": 5 }, "preset": "wan" })),
+        expected
+    );
 
     let derived = read(protocol(json!({ "phi_convict": 5, "gc_grace": "60d" })));
     assert_eq!(derived.phi_suspect, 5.0);
     assert_eq!(derived.forget_after, derived.gc_grace);
     assert_eq!(check(derived), Ok(()));
-    let explicit = read(protocol(json!({ "gc_grace": "60d", "forget_after": "30d" })));
+    let explicit = read(protocol(
+        json!({ "gc_grace": "60d", "forget_after": "30d" }),
+    ));
     assert_eq!(check(explicit).unwrap_err().field, "forget_after");
 }
 
@@ -92,7 +101,9 @@ fn a_size_in_a_configuration_file_turns_large_datagrams_off() {
     let allows = |table| read(protocol(table)).large_datagrams;
     assert!(allows(json!({})));
     assert!(!allows(json!({ "max_datagram": 1400 })));
-    assert!(allows(json!({ "max_datagram": 1400, "large_datagrams": true })));
+    assert!(allows(
+        json!({ "max_datagram": 1400, "large_datagrams": true })
+    ));
 }
 
 #[test]
@@ -115,7 +126,10 @@ fn durations_and_sizes_are_exact_or_refused() {
     for text in ["", "kB", "64M", "64.000", "1,400", "-1", "0.1KiB", "1e3"] {
         assert_eq!(parse_size(text), None, "{text}");
     }
-    assert_eq!(read(protocol(json!({ "max_map": "4GiB" }))).max_map, u32::MAX);
+    assert_eq!(
+        read(protocol(json!({ "max_map": "4GiB" }))).max_map,
+        u32::MAX
+    );
 }
 
 #[test]
@@ -155,7 +169,8 @@ fn an_error_names_the_setting_and_the_remedy() {
         let message = refusal(input);
         assert!(message.contains(expected), "{message}");
     }
-    let twice = serde_json::from_str::<crate::Config>(r#"{ "protocol": { "fanout": 3, "fanout": 4 } }"#);
+    let twice =
+        serde_json::from_str::<crate::Config>(r#"{ "protocol": { "fanout": 3, "fanout": 4 } }"#);
     assert!(
         twice
             .unwrap_err()
@@ -169,7 +184,10 @@ fn the_error_of_every_setting_starts_with_its_key() {
     let table = write(&Config::lan());
     for key in table.get("protocol").unwrap().as_object().unwrap().keys() {
         let message = refusal(protocol(json!({ key: "?" })));
-        assert!(message.starts_with(&format!("protocol.{key}: ")), "{message}");
+        assert!(
+            message.starts_with(&format!("protocol.{key}: ")),
+            "{message}"
+        );
         assert!(message.contains("expected "), "{message}");
     }
     for key in table.as_object().unwrap().keys() {

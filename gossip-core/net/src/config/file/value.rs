@@ -8,14 +8,12 @@ use std::marker::PhantomData;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use gossip_core::Name;
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{Error, IntoDeserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use gossip_core::Name;
 
 use super::units::{format_duration, parse_duration, parse_size};
-
-
 
 /// Reads a table of settings. An error starts with its key, which most formats would not name.
 pub(super) fn with_key<'de, T: Deserialize<'de>, D: Deserializer<'de>>(

@@ -1,7 +1,7 @@
 //! Which writes wake the event loop.
 
-use crate::host::coalescing::COALESCING_PERIOD;
 use super::*;
+use crate::host::coalescing::COALESCING_PERIOD;
 
 /// An event loop that sleeps as long as it may.
 struct Sleeper {

@@ -6,7 +6,6 @@ use gossip_core::Standing;
 
 use super::*;
 
-
 #[test]
 fn a_panic_during_a_command_stops_the_node() {
     thread_local! {
@@ -28,7 +27,7 @@ fn a_panic_during_a_command_stops_the_node() {
     assert_eq!(host.command(put()), Err(CommandError::Stopped));
     assert_eq!(turn(&mut driver), Next::Exit);
     driver.finish(Ok(()));
-    let joined = poll(pin!(host.join()), Waker::noop().clone());
+    let joined = poll(pin!(handle(&host).join()), Waker::noop().clone());
     assert!(matches!(joined, Poll::Ready(Err(_))));
 }
 
@@ -36,7 +35,7 @@ fn a_panic_during_a_command_stops_the_node() {
 fn a_consumer_that_is_dropped_by_an_unrelated_panic_does_not_stop_the_node() {
     let (host, _events, _driver) = joining(None);
     let task = || {
-        let _subscription = host.subscribe();
+        let _subscription = handle(&host).subscribe();
         panic!("in the application");
     };
     assert!(catch_unwind(task).is_err());

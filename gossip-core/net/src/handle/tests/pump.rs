@@ -2,10 +2,9 @@
 
 use std::io;
 
-use crate::host::turn::pump::*;
 use super::*;
+use crate::host::turn::pump::*;
 use crate::transport::Transport;
-
 
 type Received = Poll<io::Result<()>>;
 
@@ -92,7 +91,7 @@ fn icmp_errors_never_stop_or_spin_the_node() {
         for pauses in 1..=3 {
             assert!((0..100).any(|_| timeout(&mut pump) == STALL_DELAY));
             assert_eq!(
-                host.faults().receive,
+                handle(&host).faults().receive,
                 pauses * u64::from(MAX_RECEIVE_ERRORS)
             );
         }
@@ -116,7 +115,10 @@ fn only_consecutive_receive_errors_mean_that_the_socket_is_lost() {
     });
     let lost = (0..100).find_map(|_| step(&mut pump).err());
     assert_eq!(lost.unwrap().kind(), ErrorKind::NotConnected);
-    assert_eq!(host.faults().receive, u64::from(3 * MAX_RECEIVE_ERRORS - 2));
+    assert_eq!(
+        handle(&host).faults().receive,
+        u64::from(3 * MAX_RECEIVE_ERRORS - 2)
+    );
 }
 
 #[test]
@@ -128,11 +130,11 @@ fn a_datagram_is_kept_until_it_is_sent_or_refused() {
     assert_eq!(timeout(&mut pump), STALL_DELAY);
     transport.script().send = |_| Poll::Ready(Err(ErrorKind::Interrupted.into()));
     assert_eq!(timeout(&mut pump), STALL_DELAY);
-    assert_eq!(host.faults().send, 0);
+    assert_eq!(handle(&host).faults().send, 0);
     transport.script().send = |_| Poll::Ready(Err(ErrorKind::PermissionDenied.into()));
     assert!((0..2).all(|_| timeout(&mut pump) > STALL_DELAY));
     let offered = &transport.script().offered;
-    assert_eq!((offered.len(), host.faults().send), (4, 1));
+    assert_eq!((offered.len(), handle(&host).faults().send), (4, 1));
     assert!(offered.iter().all(|payload| *payload == offered[0]));
 }
 
@@ -147,7 +149,10 @@ fn an_absurd_send_count_neither_panics_nor_spins() {
         transport.script().send = send;
         assert!((0..2).all(|_| timeout(&mut pump) > STALL_DELAY));
         assert_eq!(
-            (transport.script().offered.len(), host.faults().send),
+            (
+                transport.script().offered.len(),
+                handle(&host).faults().send
+            ),
             (1, faults)
         );
     }

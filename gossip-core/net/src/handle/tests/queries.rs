@@ -51,7 +51,7 @@ impl Pair {
 
     fn ask(&mut self, topic: &str) -> Answers {
         let timeout = Duration::from_secs(60);
-        let answers = self.client.query(Targets::All, topic, vec![], timeout);
+        let answers = handle(&self.client).query(Targets::All, topic, vec![], timeout);
         self.run(Duration::from_millis(200));
         answers.unwrap()
     }
@@ -67,10 +67,13 @@ fn a_query_is_refused_only_while_its_topic_has_no_consumer() {
     let (mut pair, events) = Pair::new();
     assert!(pair.ask("new").poll_with(Waker::noop()).is_pending());
     drop(events);
-    let _others = (pair.server.queries("old"), pair.server.broadcasts("new"));
+    let _others = (
+        handle(&pair.server).queries("old"),
+        handle(&pair.server).broadcasts("new"),
+    );
     assert!(is_refused(&mut pair.ask("new")));
 
-    let mut subscription = pair.server.subscribe();
+    let mut subscription = handle(&pair.server).subscribe();
     assert!(pair.ask("new").poll_with(Waker::noop()).is_pending());
     let event = subscription.poll_with(Waker::noop());
     assert!(matches!(event, Poll::Ready(Some(Event::Query { .. }))));
@@ -81,7 +84,7 @@ fn a_query_is_refused_only_while_its_topic_has_no_consumer() {
 #[test]
 fn a_dropped_server_refuses_its_unread_queries_and_can_answer_the_others() {
     let (mut pair, _) = Pair::new();
-    let mut queries = pair.server.queries("load").unwrap();
+    let mut queries = handle(&pair.server).queries("load").unwrap();
     let (mut read, mut unread) = (pair.ask("load"), pair.ask("load"));
     let Poll::Ready(Some(query)) = queries.poll_with(Waker::noop()) else {
         panic!("the query has arrived");
@@ -89,7 +92,7 @@ fn a_dropped_server_refuses_its_unread_queries_and_can_answer_the_others() {
     drop(queries);
     pair.run(Duration::from_secs(2));
     assert!(is_refused(&mut unread));
-    pair.server.answer(query.token, vec![]).unwrap();
+    handle(&pair.server).answer(query.token, vec![]).unwrap();
     pair.run(Duration::from_millis(100));
     assert!(matches!(
         read.poll_with(Waker::noop()),
@@ -100,17 +103,17 @@ fn a_dropped_server_refuses_its_unread_queries_and_can_answer_the_others() {
 #[test]
 fn a_leave_waits_for_an_answer_and_for_a_first_message() {
     let (mut pair, _) = Pair::new();
-    let mut queries = pair.server.queries("load").unwrap();
-    let mut messages = pair.client.messages("bye").unwrap();
+    let mut queries = handle(&pair.server).queries("load").unwrap();
+    let mut messages = handle(&pair.client).messages("bye").unwrap();
     let mut answers = pair.ask("load");
     let client = pair.client.read(Node::id);
-    pair.server.send(client, "bye", vec![]).unwrap();
+    handle(&pair.server).send(client, "bye", vec![]).unwrap();
     pair.server.command(Command::Leave).unwrap();
     pair.run(Duration::from_secs(2));
     let Poll::Ready(Some(query)) = queries.poll_with(Waker::noop()) else {
         panic!("the query has arrived");
     };
-    pair.server.answer(query.token, vec![]).unwrap();
+    handle(&pair.server).answer(query.token, vec![]).unwrap();
     pair.run(Duration::from_millis(100));
     assert!(matches!(
         answers.poll_with(Waker::noop()),
@@ -125,9 +128,9 @@ fn a_leave_waits_for_an_answer_and_for_a_first_message() {
 #[test]
 fn a_first_message_arrives_although_the_node_declares_its_leave_at_once() {
     let (mut pair, _) = Pair::new();
-    let mut messages = pair.client.messages("bye").unwrap();
+    let mut messages = handle(&pair.client).messages("bye").unwrap();
     let client = pair.client.read(Node::id);
-    pair.server.send(client, "bye", vec![]).unwrap();
+    handle(&pair.server).send(client, "bye", vec![]).unwrap();
     pair.server.command(Command::Leave).unwrap();
     pair.run(Duration::from_secs(2));
     assert!(matches!(
@@ -141,8 +144,8 @@ fn every_consumer_rejects_a_topic_that_cannot_be_sent() {
     let (host, _events, _driver) = joining(None);
     for (length, is_valid) in [(64, true), (65, false)] {
         let topic = "t".repeat(length);
-        assert_eq!(host.broadcasts(&topic).is_ok(), is_valid);
-        assert_eq!(host.messages(&topic).is_ok(), is_valid);
-        assert_eq!(host.queries(&topic).is_ok(), is_valid);
+        assert_eq!(handle(&host).broadcasts(&topic).is_ok(), is_valid);
+        assert_eq!(handle(&host).messages(&topic).is_ok(), is_valid);
+        assert_eq!(handle(&host).queries(&topic).is_ok(), is_valid);
     }
 }

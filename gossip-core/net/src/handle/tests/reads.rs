@@ -1,18 +1,16 @@
 //! Map reads from several threads, and the wall clock on the write path.
 
-use std::sync::atomic::AtomicBool;
 use std::panic::catch_unwind;
+use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::channel;
 use std::thread;
 
+use gossip_core::hosting::HostedLifecycle;
 use gossip_core::{AtomicBatch, Policy};
 
-use gossip_core::hosting::HostedLifecycle;
-
 use super::*;
-use crate::handle::views::map_view::MapView;
 use crate::api::reads::entries;
-
+use crate::handle::views::map_view::MapView;
 
 /// Turns a deadlock into a failure. A passing test never waits for it.
 const HANG_TIMEOUT: Duration = Duration::from_secs(30);
@@ -190,10 +188,14 @@ fn a_write_follows_a_clock_step_within_the_same_millisecond() {
 #[test]
 fn calls_that_change_nothing_keep_the_leases() {
     let (host, _driver) = bootstrapped(CLOCK);
-    let _subscription = host.subscribe();
+    let _subscription = handle(&host).subscribe();
     get(&host, "k");
     assert!(host.is_running() && host.check_ready().is_ok());
-    let _ = (host.faults(), host.lag(), host.last_turn());
+    let _ = (
+        handle(&host).faults(),
+        handle(&host).lag(),
+        handle(&host).last_turn(),
+    );
     assert!(host.has_lease());
 }
 

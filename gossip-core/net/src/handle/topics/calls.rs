@@ -2,19 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::future::pending;
-use std::time::Duration;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
-use gossip_core::hosting::{parse_topic};
-use gossip_core::{CommandError, NodeId, Key, Value};
+use gossip_core::hosting::parse_topic;
 use gossip_core::placement::Ring;
+use gossip_core::{CommandError, NodeId, Value};
 
-use crate::handle::watches::current::Current;
-use crate::host::gate::Need;
-use crate::host::state::Host;
 use crate::api::items::{RequestError, SendError};
 use crate::api::placement::Placement;
-
+use crate::handle::Handle;
+use crate::handle::watches::current::Current;
+use crate::host::gate::Need;
 
 /// The first pause before a call is repeated. A new ring usually arrives within it.
 const MIN_CALL_BACKOFF: Duration = Duration::from_millis(5);
@@ -27,27 +26,28 @@ const MAX_CALLED_TOPICS: usize = 256;
 ///
 /// It is no part of the node's state, because a watch refers to that.
 #[derive(Debug, Default)]
-pub struct Calls(Mutex<BTreeMap<String, Current<Ring>>>);
+pub(crate) struct Calls(Mutex<BTreeMap<String, Current<Ring>>>);
 
 impl Calls {
     /// Sends a request to the owner of a key, until a member has it or may have it. Run it in
-    /// [`Host::counted_request`].
+    /// `Host::counted_request`.
     ///
     /// # Errors
     /// The reason why the last attempt has no answer.
-    pub async fn call(
+    pub(crate) async fn call(
         &self,
-        host: &Host,
+        handle: &Handle,
         topic: &str,
         key: &[u8],
         payload: Vec<u8>,
         timeout: Duration,
     ) -> Result<Value, RequestError> {
+        let host = &handle.owner;
         let timeout = host.wait_to_send(None, topic, &payload, timeout).await?;
         let deadline = host.now() + timeout;
         let mut backoff = MIN_CALL_BACKOFF;
         loop {
-            let result = match self.owner(host, topic, key) {
+            let result = match self.owner(handle, topic, key) {
                 Ok(owner) => {
                     let left = deadline - host.now();
                     host.try_request(owner, topic, payload.clone(), left).await
@@ -66,11 +66,11 @@ impl Calls {
         }
     }
 
-    fn owner(&self, host: &Host, topic: &str, key: &[u8]) -> Result<NodeId, RequestError> {
-        if let Some(owner) = self.ring(host, topic)?.get().owner(key) {
+    fn owner(&self, handle: &Handle, topic: &str, key: &[u8]) -> Result<NodeId, RequestError> {
+        if let Some(owner) = self.ring(handle, topic)?.get().owner(key) {
             return Ok(owner);
         }
-        let state = host.lock();
+        let state = handle.owner.lock();
         if !state.is_running() {
             Err(SendError::from(CommandError::Stopped).into())
         } else if state.gate.is_met(Need::Map) {
@@ -81,7 +81,7 @@ impl Calls {
         }
     }
 
-    fn ring(&self, host: &Host, topic: &str) -> Result<Current<Ring>, SendError> {
+    fn ring(&self, handle: &Handle, topic: &str) -> Result<Current<Ring>, SendError> {
         let mut rings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(ring) = rings.get(topic) {
             return Ok(ring.clone());
@@ -90,7 +90,7 @@ impl Calls {
         if rings.len() >= MAX_CALLED_TOPICS {
             rings.pop_last();
         }
-        let ring = host.watch_ring(Placement::serving(topic)).into_current();
+        let ring = handle.watch_ring(Placement::serving(topic)).into_current();
         rings.insert(topic.into(), ring.clone());
         Ok(ring)
     }

@@ -8,17 +8,14 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_core::Stream;
-use gossip_core::hosting::{HostedMessages, HostedRequests, parse_topic};
-use gossip_core::{Command, CommandError, MessageId, NodeId, Key, KeyError, Value};
+use gossip_core::hosting::HostedMessages;
+use gossip_core::{Command, CommandError, Key, MessageId, NodeId, Value};
 
+use crate::api::items::{Message, SendError};
 use crate::handle::watches::blocking::iterable;
-use crate::host::waits::poll_item;
 use crate::host::state::{Host, State};
 use crate::host::waiters::Interest;
-use crate::host::waits::{Waiter, yield_on_error};
-use crate::api::items::{Message, SendError};
-
-
+use crate::host::waits::{Waiter, poll_item};
 
 /// The incoming direct messages of one topic. See `Handle::messages`.
 ///
@@ -26,8 +23,8 @@ use crate::api::items::{Message, SendError};
 /// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
 #[derive(Debug)]
 pub struct Messages {
-    waiter: Waiter,
-    topic: Key,
+    pub(in crate::handle) waiter: Waiter,
+    pub(in crate::handle) topic: Key,
 }
 
 impl Stream for Messages {
@@ -85,51 +82,6 @@ impl Drop for SendWait {
 
 /// `Handle` documents these operations.
 impl Host {
-    /// Adds a receiver for the messages of a topic.
-    ///
-    /// # Errors
-    /// The topic is not a valid key.
-    pub fn messages(&self, topic: &str) -> Result<Messages, KeyError> {
-        let topic = parse_topic(topic)?;
-        let waiter = Waiter::new(self, Interest::Item);
-        let state = &mut *self.lock();
-        (state.router).receive(&mut state.node, topic.clone(), waiter.id());
-        Ok(Messages { waiter, topic })
-    }
-
-    /// Sends a best-effort message.
-    ///
-    /// # Errors
-    /// An argument is invalid, or the node refuses the command.
-    pub fn send(&self, to: NodeId, topic: &str, payload: Vec<u8>) -> Result<(), SendError> {
-        let (topic, payload) = (Key::new(topic)?, Value::new(payload)?);
-        let mut state = self.lock();
-        if state.must_hold(Some(to)) {
-            state.node.check_request(&topic, &payload)?;
-            state.check_members()?;
-        }
-        Ok(state.command(Command::send(to, topic, payload))?)
-    }
-
-    /// Sends an acknowledged message, and waits for its outcome.
-    ///
-    /// # Errors
-    /// As [`Host::begin_send`] and [`SendWait::outcome`].
-    pub async fn send_acked(
-        &self,
-        to: NodeId,
-        topic: &str,
-        payload: Vec<u8>,
-        timeout: Duration,
-    ) -> Result<(), SendError> {
-        let left = self.wait_to_send(Some(to), topic, &payload, timeout).await;
-        let outcome = match left.and_then(|left| self.begin_send(to, topic, payload, left)) {
-            Ok(wait) => wait.outcome().await,
-            Err(error) => Err(error),
-        };
-        yield_on_error(outcome).await
-    }
-
     /// Sends an acknowledged message.
     ///
     /// # Errors

@@ -7,17 +7,16 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 
 use futures_core::Stream;
-use gossip_core::{NodeId, Key, MAX_KEY, Value, AnswerToken};
 use gossip_core::hosting::OFFER_PREFIX;
+use gossip_core::{AnswerToken, Key, MAX_KEY, NodeId, Value};
 
-use crate::handle::watches::blocking::iterable;
-use crate::host::requests::reply::{encode_error, encode_value};
-use crate::handle::watches::sources::Queries;
-use crate::host::state::Host;
 use crate::api::placement::offer_attribute;
 use crate::api::write_error::WriteError;
-
-
+use crate::handle::Handle;
+use crate::handle::watches::blocking::iterable;
+use crate::handle::watches::sources::Queries;
+use crate::host::requests::reply::{encode_error, encode_value};
+use crate::host::state::Host;
 
 /// Decodes a request, or says why it is invalid.
 type Decode<T> = fn(Value) -> Result<T, String>;
@@ -92,7 +91,7 @@ impl<T> Drop for Server<T> {
 /// A request from a [`Server`]. It can move to another task or thread.
 ///
 /// Only its first answer counts. If it is dropped without one, its caller gets
-/// [`RequestError::Failed`](crate::api::items::RequestError::Failed). So does the caller of a handler
+/// [`RequestError::Failed`](crate::RequestError::Failed). So does the caller of a handler
 /// that panics.
 #[derive(Debug)]
 pub struct Request<T = Value> {
@@ -100,7 +99,7 @@ pub struct Request<T = Value> {
     pub from: NodeId,
     /// What it has sent.
     pub payload: T,
-    /// When it stops waiting, as in [`Query::deadline`](crate::api::items::Query::deadline).
+    /// When it stops waiting, as in [`Query::deadline`](crate::Query::deadline).
     pub deadline: std::time::Instant,
     reply: Reply,
 }
@@ -121,7 +120,7 @@ impl<T> Request<T> {
     }
 
     /// Answers with an error. The caller gets the first 256 bytes of its text, as
-    /// [`RequestError::Failed`](crate::api::items::RequestError::Failed).
+    /// [`RequestError::Failed`](crate::RequestError::Failed).
     pub fn fail(&self, error: impl Display) {
         self.reply.send(encode_error(&error.to_string()));
     }
@@ -163,12 +162,12 @@ fn parse_topic(topic: &str) -> Result<(Key, Key), WriteError> {
     Ok((Key::new(topic)?, Key::new(&offer_attribute(topic))?))
 }
 
-impl Host {
+impl Handle {
     /// Serves a topic, whose requests `decode` reads.
     ///
     /// # Errors
     /// The topic is invalid, or the node cannot set its attribute.
-    pub fn serve<T>(
+    pub(in crate::handle) fn serve_with<T>(
         &self,
         topic: &str,
         decode: fn(Value) -> Result<T, String>,
@@ -176,9 +175,9 @@ impl Host {
         let (topic, attribute) = parse_topic(topic)?;
         // The receiver comes first, so that it gets the first request.
         let queries = self.queries(topic.as_str())?;
-        self.lock().add_offer(&attribute)?;
+        self.owner.lock().add_offer(&attribute)?;
         Ok(Server {
-            host: self.clone(),
+            host: Host::clone(&self.owner),
             topic,
             attribute,
             queries,

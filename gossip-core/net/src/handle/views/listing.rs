@@ -5,12 +5,11 @@
 
 use std::task::{Poll, Waker};
 
-use gossip_core::hosting::{HostedMap};
-use gossip_core::{Key, Value, Node};
+use gossip_core::hosting::HostedMap;
+use gossip_core::{Key, Node, Value};
 
-use crate::host::state::Host;
 use crate::api::reads::entries;
-
+use crate::host::state::Host;
 
 /// The number of keys, with or without a value, up to which a prefix is small.
 const MAX_LISTED_AT_ONCE: usize = 4096;

@@ -3,25 +3,22 @@
 use std::time::Duration;
 
 #[cfg(feature = "json")]
+use gossip_core::hosting::HostedMap;
+use gossip_core::{Command, JsonError, Key, KeyError, Policy, Value};
+#[cfg(feature = "json")]
 use serde::Serialize;
 #[cfg(feature = "json")]
 use serde::de::DeserializeOwned;
-#[cfg(feature = "json")]
-use gossip_core::hosting::{HostedMap};
-use gossip_core::JsonError;
-use gossip_core::{Command, Key, KeyError, Policy, Value};
 
-use crate::handle::watches::map_watches::{MapWatch, PageWatch};
-use super::shared_set::SharedSet;
-use crate::host::state::Host;
 use super::paging::read_page;
+use super::shared_set::SharedSet;
 use crate::api::write_error::WriteError;
 #[cfg(feature = "json")]
 use crate::handle::watches::json_watch::JsonSource;
 #[cfg(feature = "json")]
 use crate::handle::watches::map_watches::JsonWatch;
-
-
+use crate::handle::watches::map_watches::{MapWatch, PageWatch};
+use crate::host::state::Host;
 
 const fn put_with_ttl(key: Key, value: Value, ttl: Duration) -> Command {
     Command::Put {
@@ -39,28 +36,12 @@ const fn put_with_ttl(key: Key, value: Value, ttl: Duration) -> Command {
 /// under such a string.
 ///
 /// ```
-/// # use std::{net::SocketAddr, sync::Arc, task::Waker, time};
-/// # use gossip_core::adapter::{Clock, Config, Faults, SpawnError};
-/// # use gossip_core::{Instant, Node, host};
-/// # #[derive(Debug)]
-/// # struct Offline;
-/// # impl Clock for Offline {
-/// #     fn now(&self) -> time::Instant { time::Instant::now() }
-/// #     fn wall(&self) -> time::SystemTime { time::SystemTime::now() }
-/// # }
-/// # impl host::Network for Offline {
-/// #     fn set_waker(&mut self, _: Waker) {}
-/// #     fn set_seeds(&mut self, _: &[String]) -> Result<(), SpawnError> { Ok(()) }
-/// #     fn poll_seeds(&mut self, _: Instant, _: &mut Node, _: &mut Faults) -> Option<Instant> {
-/// #         None
-/// #     }
-/// #     fn outgoing(&self, to: SocketAddr) -> SocketAddr { to }
-/// #     fn incoming(&self, from: SocketAddr) -> SocketAddr { from }
-/// # }
-/// # let config = Config::new("a", "10.0.0.1:7946".parse()?);
-/// # let (owner, _events, _driver) =
-/// #     host::start(&config, config.bind, [7; 32], Arc::new(Offline), Box::new(Offline), None)?;
-/// # let map = host::MapView::new(&owner);
+/// # use gossip_net::{Builder, Config, transport::MemoryNetwork};
+/// # let address = "10.0.0.1:7946".parse()?;
+/// # let transport = MemoryNetwork::new().bind(address)?;
+/// # let builder = Builder::new(Config::new("a", address)).transport(transport);
+/// # let (node, _events, _event_loop) = builder.start()?;
+/// let map = node.map();
 /// map.put("color", "blue")?;
 /// assert_eq!(map.get("color").unwrap(), "blue");
 /// map.delete("color")?;
@@ -74,8 +55,7 @@ pub struct MapView<'a> {
 
 impl<'a> MapView<'a> {
     /// For `Handle::map`. Not covered by the compatibility promise.
-    #[doc(hidden)]
-    pub const fn new(host: &'a Host) -> Self {
+    pub(crate) const fn new(host: &'a Host) -> Self {
         Self { host }
     }
 
@@ -177,8 +157,8 @@ impl<'a> MapView<'a> {
 
     /// Watches the keys that start with `prefix`, or all keys if it is empty.
     ///
-    /// The watch yields a [snapshot](crate::api::items::MapUpdate::Snapshot), then the
-    /// [changes](crate::api::items::MapUpdate::Changes) since the previous item, including TTL expiry.
+    /// The watch yields a [snapshot](crate::MapUpdate::Snapshot), then the
+    /// [changes](crate::MapUpdate::Changes) since the previous item, including TTL expiry.
     /// Each item brings the consumer to a state that the map had at one instant. A key that is
     /// written repeatedly between two items appears once, with its latest value.
     ///

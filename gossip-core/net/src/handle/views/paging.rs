@@ -1,9 +1,8 @@
 //! Reading a page of the shared map without holding the node's lock for long.
 
-use gossip_core::hosting::{HostedMap};
-use gossip_core::map::Reading;
 use gossip_core::Node;
-
+use gossip_core::hosting::HostedMap;
+use gossip_core::map::Reading;
 
 /// The maximum number of keys without a value that are skipped per lock acquisition.
 const MAX_SKIPPED: usize = 4096;
@@ -78,9 +77,9 @@ pub fn read_bounded_page<T>(
 mod tests {
     use std::time::Duration;
 
+    use gossip_core::{Command, Config, Identity, Instant, Key, UnixTime, Value};
+
     use super::*;
-    use gossip_core::{Key, Value};
-    use gossip_core::{Command, Config, Identity, Instant, UnixTime};
 
     #[test]
     #[ignore = "long"]

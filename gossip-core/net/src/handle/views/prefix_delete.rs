@@ -4,14 +4,12 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 
-use gossip_core::hosting::{HostedMap};
+use gossip_core::hosting::HostedMap;
 use gossip_core::{Command, CommandError, Key};
 
-use crate::host::gate::Need;
 use crate::host::state::{Host, State};
 use crate::host::waiters::Interest;
 use crate::host::waits::Waiter;
-
 
 /// The number of keys, with or without a value, that one page examines.
 const DELETE_PAGE_KEYS: usize = 512;
@@ -71,19 +69,10 @@ impl<'a> PrefixDeletion<'a> {
 }
 
 impl Host {
-    /// Waits until the node is ready, and then runs [`Host::delete_held_prefix`].
-    ///
-    /// # Errors
-    /// As [`Host::command`], or [`CommandError::Left`] if the node leaves before it is ready.
-    pub async fn delete_prefix(&self, prefix: &str) -> Result<usize, CommandError> {
-        self.wait_for(Need::Map).await?;
-        self.delete_held_prefix(prefix).await
-    }
-
     /// Deletes the keys with a prefix that the node holds, and returns how many had a readable value.
     ///
     /// # Errors
-    /// As [`Host::command`].
+    /// As [`Handle::command`](crate::Handle::command).
     pub async fn delete_held_prefix(&self, prefix: &str) -> Result<usize, CommandError> {
         let waiter = Waiter::new(self, Interest::Change);
         let mut deletion = PrefixDeletion::new(prefix);

@@ -2,9 +2,8 @@
 
 use gossip_core::{Command, Key, Policy, Value};
 
-use crate::host::state::Host;
 use crate::api::write_error::WriteError;
-
+use crate::host::state::Host;
 
 /// Ends the name of a set within a key. Names cannot contain it, so every key belongs to at most
 /// one set.

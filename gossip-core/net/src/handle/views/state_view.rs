@@ -5,25 +5,22 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_core::Stream;
-use gossip_core::{AtomicBatch, Command, NodeId, Key, Value};
+#[cfg(feature = "json")]
+use gossip_core::JsonError;
 use gossip_core::member_state::{StateSnapshot, StateUpdate};
+use gossip_core::{AtomicBatch, Command, Key, NodeId, Value};
 #[cfg(feature = "json")]
 use serde::Serialize;
 #[cfg(feature = "json")]
 use serde::de::DeserializeOwned;
-#[cfg(feature = "json")]
-use gossip_core::JsonError;
 
-use crate::handle::watches::blocking::iterable;
-use crate::handle::watches::member_state_watch::MemberStateWatch;
-use crate::host::waits::poll_item;
-use crate::host::state::Host;
-use crate::host::waiters::Interest;
-use crate::host::waits::Waiter;
 use crate::api::items::MemberFilter;
 use crate::api::write_error::WriteError;
-
-
+use crate::handle::watches::blocking::iterable;
+use crate::handle::watches::member_state_watch::MemberStateWatch;
+use crate::host::state::Host;
+use crate::host::waiters::Interest;
+use crate::host::waits::{Waiter, poll_item};
 
 /// The [state of the members](gossip_core::member_state), returned by `Handle::member_state`.
 ///
@@ -36,8 +33,7 @@ pub struct StateView<'a> {
 
 impl<'a> StateView<'a> {
     /// For `Handle::member_state`. Not covered by the compatibility promise.
-    #[doc(hidden)]
-    pub const fn new(host: &'a Host) -> Self {
+    pub(crate) const fn new(host: &'a Host) -> Self {
         Self { host }
     }
 

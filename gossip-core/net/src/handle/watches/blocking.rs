@@ -6,15 +6,13 @@
 use std::future::poll_fn;
 use std::ops::Deref;
 use std::pin::Pin;
+use std::sync::mpsc::RecvTimeoutError;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
-use std::sync::mpsc::RecvTimeoutError;
 
 use futures_core::Stream;
 
 use crate::host::park::block_on;
-
-
 
 /// A stream as an iterator, which blocks its thread until the next item. A `for` loop or
 /// `into_iter()` creates it.

@@ -2,15 +2,14 @@
 //!
 //! No task follows the watch. Its waker sets a flag, and the next reader applies the change.
 
-use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Wake, Context, Poll, Waker};
 use std::fmt;
 use std::pin::Pin;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, Wake, Waker};
 
 use futures_core::Stream;
-
 
 /// The current value of a watch, from its `into_current`. Clones share it, and any task or thread
 /// can read it.

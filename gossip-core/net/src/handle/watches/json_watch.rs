@@ -3,17 +3,14 @@
 use std::marker::PhantomData;
 use std::task::{Poll, Waker};
 
-use serde::de::DeserializeOwned;
 use gossip_core::hosting::{HostedLifecycle, HostedMap};
-use gossip_core::{Key, KeyError, Value, JsonError};
 use gossip_core::logging::log_limited;
+use gossip_core::{JsonError, Key, KeyError, Value};
+use serde::de::DeserializeOwned;
 
-use crate::host::waits::poll_item;
 use crate::host::state::Host;
 use crate::host::waiters::Interest;
-use crate::host::waits::Waiter;
-
-
+use crate::host::waits::{Waiter, poll_item};
 
 /// The source of a `JsonWatch`.
 #[derive(Debug)]

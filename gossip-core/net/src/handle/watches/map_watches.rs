@@ -1,28 +1,26 @@
-//! The watches of a [`MapView`](crate::handle::views::map_view::MapView).
+//! The watches of a [`MapView`](crate::MapView).
 
-use std::sync::Arc;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_core::Stream;
+#[cfg(feature = "json")]
+use gossip_core::JsonError;
 use gossip_core::{Key, Value};
 #[cfg(feature = "json")]
 use serde::de::DeserializeOwned;
-#[cfg(feature = "json")]
-use gossip_core::JsonError;
 
 use super::blocking::iterable;
 use super::current::Current;
+#[cfg(feature = "json")]
+use super::json_watch::JsonSource;
 use super::prefix_watch::PrefixSource;
 use crate::api::entries::Entries;
 use crate::api::items::MapUpdate;
-#[cfg(feature = "json")]
-use super::json_watch::JsonSource;
-
-
 
 /// A snapshot of part of the shared map, then its changes. See
-/// [`MapView::watch_prefix`](crate::handle::views::map_view::MapView::watch_prefix).
+/// [`MapView::watch_prefix`](crate::MapView::watch_prefix).
 ///
 /// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
 /// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
@@ -66,7 +64,7 @@ pub struct MapPage {
 }
 
 /// A [`MapWatch`] that yields its items in pages. See
-/// [`MapView::watch_pages`](crate::handle::views::map_view::MapView::watch_pages).
+/// [`MapView::watch_pages`](crate::MapView::watch_pages).
 #[derive(Debug)]
 pub struct PageWatch(pub(crate) PrefixSource);
 
@@ -96,7 +94,7 @@ impl Stream for PageWatch {
 iterable!(PageWatch);
 
 /// A JSON document in the shared map, whenever it changes. See
-/// [`MapView::watch_json`](crate::handle::views::map_view::MapView::watch_json).
+/// [`MapView::watch_json`](crate::MapView::watch_json).
 ///
 /// It is a [`Stream`], and converts into an iterator like a [`MapWatch`].
 #[cfg(feature = "json")]
@@ -109,7 +107,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> JsonWatch<T> {
     /// and until the node has its cluster's map.
     ///
     /// A value that does not decode leaves the last document that was read in place, and is logged.
-    /// [`MapView::get_json`](crate::handle::views::map_view::MapView::get_json) returns that error.
+    /// [`MapView::get_json`](crate::MapView::get_json) returns that error.
     #[must_use]
     pub fn into_current(mut self) -> Current<Option<T>> {
         self.0.restart();

@@ -1,26 +1,23 @@
 //! A watch of members together with their attributes and member state.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::{iter, mem};
 
 use futures_core::Stream;
-use gossip_core::{NodeId, Value, MemberSnapshot};
 use gossip_core::member_state::{StateChange, StateUpdate};
+use gossip_core::{MemberSnapshot, NodeId, Value};
 
 use super::blocking::iterable;
 use super::current::Current;
-use crate::host::member_views::{Selection, ViewChanges};
-use crate::host::waits::poll_item;
-use crate::host::state::Host;
-use crate::host::waiters::Interest;
-use crate::host::waits::Waiter;
 use crate::api::entries::Entries;
 use crate::api::items::MemberFilter;
-
-
+use crate::host::member_views::{Selection, ViewChanges};
+use crate::host::state::Host;
+use crate::host::waiters::Interest;
+use crate::host::waits::{Waiter, poll_item};
 
 /// A member and its [state](gossip_core::member_state), in an item of a [`MemberStateWatch`]. Clones
 /// share their data.
@@ -46,7 +43,7 @@ impl MemberWithState {
 }
 
 /// The members that match a filter, with their attributes and state, whenever any of these change.
-/// See [`StateView::watch_members`](crate::handle::views::state_view::StateView::watch_members).
+/// See [`StateView::watch_members`](crate::StateView::watch_members).
 ///
 /// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
 /// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.

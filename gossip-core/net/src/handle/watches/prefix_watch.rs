@@ -9,17 +9,15 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::task::{Poll, Waker};
 
-use gossip_core::hosting::{HostedLifecycle, HostedMap};
-use gossip_core::{Key, Value, Node};
+use gossip_core::hosting::{HostedLifecycle, HostedMap, MAX_CHANGED_KEYS};
 use gossip_core::logging::log;
-use gossip_core::hosting::MAX_CHANGED_KEYS;
+use gossip_core::{Key, Node, Value};
 
 use super::map_watches::MapPage;
+use crate::api::items::MapUpdate;
 use crate::host::state::Host;
 use crate::host::waiters::Interest;
 use crate::host::waits::Waiter;
-use crate::api::items::MapUpdate;
-
 
 /// The maximum number of keys, with or without a value, that a step scans for a snapshot.
 pub(crate) const MAX_KEYS_PER_STEP: usize = 1024;

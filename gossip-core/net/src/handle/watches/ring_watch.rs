@@ -9,14 +9,7 @@ use gossip_core::placement::Ring;
 use super::blocking::{Blocking, iterable};
 use super::current::Current;
 use crate::host::gate::Need;
-use crate::host::member_views::Selection;
-use crate::host::waits::poll_item;
-use crate::host::state::Host;
-use crate::host::waiters::Interest;
-use crate::host::waits::Waiter;
-use crate::api::placement::Placement;
-
-
+use crate::host::waits::{Waiter, poll_item};
 
 /// The placement ring once the node has found its cluster, and then whenever it changes. See
 /// `Handle::watch_ring`.
@@ -25,9 +18,9 @@ use crate::api::placement::Placement;
 /// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
 #[derive(Debug)]
 pub struct RingWatch {
-    waiter: Waiter,
-    latest: Option<Ring>,
-    previous: Ring,
+    pub(in crate::handle) waiter: Waiter,
+    pub(in crate::handle) latest: Option<Ring>,
+    pub(in crate::handle) previous: Ring,
 }
 
 impl RingWatch {
@@ -81,33 +74,5 @@ iterable!(RingWatch);
 impl Drop for RingWatch {
     fn drop(&mut self) {
         self.waiter.lock().member_views.remove(self.waiter.id());
-    }
-}
-
-impl Host {
-    /// The ring of a placement.
-    #[must_use]
-    pub fn ring(&self, placement: &Placement) -> Ring {
-        Ring::new(self.read(|node| {
-            let sites = node.members().filter_map(|it| placement.site_of(&it));
-            sites.collect::<Vec<_>>()
-        }))
-    }
-
-    /// Adds a watch of [`Host::ring`].
-    #[must_use]
-    pub fn watch_ring(&self, placement: Placement) -> RingWatch {
-        let waiter = Waiter::new(self, Interest::Item);
-        let previous = Ring::new([]);
-        let state = &mut *self.lock();
-        let sites = Selection::Sites(placement);
-        state
-            .member_views
-            .add(&state.node, waiter.id(), sites, &mut state.waiters);
-        RingWatch {
-            waiter,
-            latest: None,
-            previous,
-        }
     }
 }

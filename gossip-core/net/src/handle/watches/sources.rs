@@ -1,34 +1,24 @@
 //! The streams of events, members, queries and answers. Dropping one removes its state.
 
 use std::pin::Pin;
-use std::task::{Context, Poll, Waker};
-use std::time::Duration;
+use std::task::{Context, Poll};
 
 use futures_core::Stream;
-use gossip_core::hosting::{HostedRequests, parse_topic};
-use gossip_core::{Command, CommandError, Event, Key, KeyError, Value, AnswerToken, QueryId, Targets, MemberSnapshot};
-use gossip_core::hosting::MAX_QUERY_TIMEOUT;
+use gossip_core::{AnswerToken, Command, CommandError, Event, Key, MemberSnapshot, QueryId, Value};
 
 use super::blocking::{Blocking, iterable};
 use super::current::Current;
+use crate::api::items::{Answer, Query, QueryOutcome, SendError};
 use crate::host::gate::Need;
-use crate::host::member_views::Selection;
-use crate::host::requests::reply::encode_value;
-use crate::host::requests::table::HeldQuery;
-use crate::host::state::{Host, State};
-use crate::host::waiters::Interest;
+use crate::host::state::Host;
 use crate::host::waits::{Waiter, poll_item};
-use crate::api::items::{Answer, MemberFilter, Query, QueryOutcome, SendError};
-
-
-
 
 /// An independent consumer of a node's events, from `Handle::subscribe` or `Handle::broadcasts`.
 ///
 /// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
 /// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
 #[derive(Debug)]
-pub struct Subscription(Waiter);
+pub struct Subscription(pub(crate) Waiter);
 
 impl Stream for Subscription {
     type Item = Event;
@@ -54,9 +44,9 @@ impl Drop for Subscription {
 /// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
 #[derive(Debug)]
 pub struct MemberWatch {
-    waiter: Waiter,
+    pub(in crate::handle) waiter: Waiter,
     /// Whether the next list must wait until the node has found its cluster.
-    is_held: bool,
+    pub(in crate::handle) is_held: bool,
 }
 
 impl MemberWatch {
@@ -107,8 +97,8 @@ impl Drop for MemberWatch {
 /// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
 #[derive(Debug)]
 pub struct Queries {
-    waiter: Waiter,
-    topic: Key,
+    pub(in crate::handle) waiter: Waiter,
+    pub(in crate::handle) topic: Key,
 }
 
 impl Stream for Queries {
@@ -140,9 +130,9 @@ impl Drop for Queries {
 /// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
 #[derive(Debug)]
 pub struct Answers {
-    waiter: Waiter,
-    query: QueryId,
-    outcome: Option<Result<QueryOutcome, SendError>>,
+    pub(in crate::handle) waiter: Waiter,
+    pub(in crate::handle) query: QueryId,
+    pub(in crate::handle) outcome: Option<Result<QueryOutcome, SendError>>,
 }
 
 impl Answers {
@@ -206,96 +196,6 @@ impl Drop for Answers {
 
 /// `Handle` documents these operations.
 impl Host {
-    /// Adds an event consumer.
-    #[must_use]
-    pub fn subscribe(&self) -> Subscription {
-        let waiter = Waiter::new(self, Interest::Item);
-        let state = &mut *self.lock();
-        state.router.subscribe(&mut state.node, waiter.id(), None);
-        Subscription(waiter)
-    }
-
-    /// Adds a consumer of the broadcasts of one topic.
-    ///
-    /// # Errors
-    /// The topic is not a valid key.
-    pub fn broadcasts(&self, topic: &str) -> Result<Subscription, KeyError> {
-        let topic = parse_topic(topic)?;
-        let waiter = Waiter::new(self, Interest::Item);
-        let state = &mut *self.lock();
-        state
-            .router
-            .subscribe(&mut state.node, waiter.id(), Some(topic));
-        Ok(Subscription(waiter))
-    }
-
-    /// Adds a membership watch.
-    #[must_use]
-    pub fn watch_members(&self, filter: MemberFilter) -> MemberWatch {
-        let waiter = Waiter::new(self, Interest::Item);
-        let is_held = filter.is_up_only();
-        let state = &mut *self.lock();
-        (state.member_views).add(
-            &state.node,
-            waiter.id(),
-            Selection::Members(filter),
-            &mut state.waiters,
-        );
-        MemberWatch { waiter, is_held }
-    }
-
-    /// Adds a server for the queries of a topic.
-    ///
-    /// # Errors
-    /// The topic is not a valid key.
-    pub fn queries(&self, topic: &str) -> Result<Queries, KeyError> {
-        let topic = parse_topic(topic)?;
-        let waiter = Waiter::new(self, Interest::Item);
-        let state = &mut *self.lock();
-        (state.router).serve(&mut state.node, topic.clone(), waiter.id());
-        Ok(Queries { waiter, topic })
-    }
-
-    /// Starts a query.
-    ///
-    /// # Errors
-    /// An argument is invalid, or the node refuses the command.
-    pub fn query(
-        &self,
-        targets: Targets,
-        topic: &str,
-        payload: Vec<u8>,
-        timeout: Duration,
-    ) -> Result<Answers, SendError> {
-        let (topic, payload) = (Key::new(topic)?, Value::new(payload)?);
-        let waiter = Waiter::new(self, Interest::Item);
-        let id = QueryId(self.lock().router.random_id(waiter.id()));
-        // Declared before the guard, because dropping it after an error takes the lock.
-        let source = Answers {
-            waiter,
-            query: id,
-            outcome: None,
-        };
-        let state = &mut *self.lock();
-        (state.router).open_query(&mut state.node, id, source.waiter.id());
-        let query = HeldQuery {
-            targets,
-            topic,
-            payload,
-            deadline: state.now() + timeout.min(MAX_QUERY_TIMEOUT),
-        };
-        state.start_or_hold_query(id, query)?;
-        Ok(source)
-    }
-
-    /// Answers a query.
-    ///
-    /// # Errors
-    /// The payload is too large, or the node refuses the command.
-    pub fn answer(&self, token: AnswerToken, payload: Vec<u8>) -> Result<(), SendError> {
-        self.send_reply(token, encode_value(payload))
-    }
-
     /// Sends an [encoded](crate::host::requests::reply) answer.
     pub(crate) fn send_reply(&self, token: AnswerToken, payload: Vec<u8>) -> Result<(), SendError> {
         match Value::new(payload) {

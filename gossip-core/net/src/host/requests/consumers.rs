@@ -6,7 +6,6 @@ use gossip_core::Key;
 
 use crate::host::waiters::WaiterId;
 
-
 #[derive(Debug, Default)]
 pub(crate) struct Consumers {
     topics: BTreeMap<WaiterId, Key>,

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::api::items::RequestError;
 
-
 /// How the requests of a node's handles have ended, and how many the node has served.
 #[derive(Debug, Default)]
 pub(crate) struct RequestCounts {

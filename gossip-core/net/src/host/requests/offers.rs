@@ -2,18 +2,17 @@
 //!
 //! # Invariants
 //!
-//! - An offer exists while its topic has a [`Server`](crate::handle::topics::server::Server). A store never restores one.
+//! - An offer exists while its topic has a [`Server`](crate::Server). A store never restores one.
 //! - Its weight is 0 while the node is not ready, so that it owns no key with an incomplete map.
 
 use std::collections::BTreeMap;
 
-use gossip_core::{Command, CommandError, Key, Value, Instant, Node, Readiness};
 use gossip_core::hosting::OFFER_PREFIX;
+use gossip_core::{Command, CommandError, Instant, Key, Node, Readiness, Value};
 
 use super::router::Router;
-use crate::host::state::State;
 use crate::api::write_error::WriteError;
-
+use crate::host::state::State;
 
 #[derive(Debug, Default)]
 pub(crate) struct Offers {

@@ -7,7 +7,6 @@ use gossip_core::Value;
 
 use crate::api::items::{RequestError, SendError};
 
-
 const ERROR_MARKER: &[u8] = b"\xfferror: ";
 const VALUE_MARKER: &[u8] = b"\xffvalue: ";
 

@@ -8,19 +8,20 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use siphasher::sip::SipHasher13;
-use gossip_core::hosting::{HostedEvents, HostedLifecycle, HostedMessages, HostedRequests};
-use gossip_core::{Event, MessageId, SendFailure, NodeId, Key, Value, AnswerToken, QueryId, Instant, Node};
+use gossip_core::hosting::{
+    EventQueue, HostedEvents, HostedLifecycle, HostedMessages, HostedRequests,
+};
 use gossip_core::logging::log;
-use gossip_core::hosting::EventQueue;
+use gossip_core::{
+    AnswerToken, Event, Instant, Key, MessageId, Node, NodeId, QueryId, SendFailure, Value,
+};
+use siphasher::sip::SipHasher13;
 
 use super::consumers::Consumers;
-use crate::host::leases::Leased;
 use super::reply::decode;
-use crate::host::waiters::{WaiterId, Waiters};
 use crate::api::items::{Answer, QueryOutcome, SendError};
-
-
+use crate::host::leases::Leased;
+use crate::host::waiters::{WaiterId, Waiters};
 
 /// The maximum payload bytes in a subscription's queue.
 const MAX_SUBSCRIPTION_BYTES: usize = 16 << 20;

@@ -6,21 +6,21 @@
 //! The protocol never queries the node itself, so the host keeps such requests. They reach the
 //! application as the same event, and their answers arrive as the same command.
 
-use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use gossip_core::hosting::{HostedEvents, HostedRequests};
-use gossip_core::{Command, CommandError, Event, NodeId, Key, Value, AnswerToken, MAX_QUERIES, QueryId, Instant, Standing, Status};
-use gossip_core::hosting::NoAnswer;
+use gossip_core::hosting::{HostedEvents, HostedRequests, NoAnswer};
+use gossip_core::{
+    AnswerToken, Command, CommandError, Event, Instant, Key, MAX_QUERIES, NodeId, QueryId,
+    Standing, Status, Value,
+};
 
 use super::reply::decode;
 use super::table::{NewRequest, Outcome, take_next};
+use crate::api::items::{Query, RequestError, SendError};
 use crate::host::state::{Host, State};
 use crate::host::waiters::{Interest, WaiterId};
 use crate::host::waits::{Waiter, yield_on_error};
-use crate::api::items::{Query, RequestError, SendError};
-
 
 impl State {
     /// Takes the oldest query of a topic whose requester still waits, and discards those before it.
@@ -332,29 +332,13 @@ fn is_leaving(state: &State, id: NodeId) -> bool {
 }
 
 impl Host {
-    /// Sends a request to one member, which may be this node, and waits for the answer.
-    ///
-    /// # Errors
-    /// The reason why there is no answer.
-    pub async fn request(
-        &self,
-        to: NodeId,
-        topic: &str,
-        payload: Vec<u8>,
-        timeout: Duration,
-    ) -> Result<Value, RequestError> {
-        // Pinned here, because each wrapper that took it by value would hold a copy.
-        let request = pin!(self.try_request(to, topic, payload, timeout));
-        self.counted_request(request).await
-    }
-
     /// Runs `request`, counts its outcome in `gossip_requests_total`, and yields once if it has
     /// failed. An operation that adds errors of its own to a request runs in here as a
     /// whole, so that it is counted once and as its caller sees it.
     ///
     /// # Errors
     /// The error of `request`.
-    pub async fn counted_request<T>(
+    pub(crate) async fn counted_request<T>(
         &self,
         request: impl Future<Output = Result<T, RequestError>>,
     ) -> Result<T, RequestError> {
@@ -362,11 +346,11 @@ impl Host {
         yield_on_error(result).await
     }
 
-    /// Like [`Host::request`], but it is not counted, and can fail without yielding.
+    /// Like `Handle::request`, but it is not counted, and can fail without yielding.
     ///
     /// # Errors
     /// The reason why there is no answer.
-    pub async fn try_request(
+    pub(crate) async fn try_request(
         &self,
         to: NodeId,
         topic: &str,

@@ -1,14 +1,12 @@
-//! The requests that a host keeps outside its node. [`requests`](super::sending) has the logic.
+//! The requests that a host keeps outside its node. [`sending`](super::sending) has the logic.
 
 use std::collections::BTreeMap;
 
-use gossip_core::{NodeId, Key, Value, QueryId, Targets, Instant};
-use gossip_core::AnswerToken;
 use gossip_core::util::part;
+use gossip_core::{AnswerToken, Instant, Key, NodeId, QueryId, Targets, Value};
 
-use crate::host::waiters::WaiterId;
 use crate::api::items::RequestError;
-
+use crate::host::waiters::WaiterId;
 
 pub(crate) type Outcome = Result<Value, RequestError>;
 

@@ -3,22 +3,20 @@
 //! The process may exit right after the drop, and the runtime may be gone already. So the thread
 //! that drops the node runs its last turns, and polls the transport instead of waiting for a waker.
 
-use std::sync::{Arc, Weak, Mutex, MutexGuard, PoisonError};
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use gossip_core::hosting::{HostedLifecycle};
-use gossip_core::hosting::Patience;
+use gossip_core::hosting::{HostedLifecycle, Patience};
 
 use super::driver::Next;
+use super::pump::Pump;
 use crate::host::owner::{DROP_TIMEOUT, FLUSH_TIMEOUT, HAND_OVER_TIMEOUT};
 use crate::host::park::block_on;
-use super::pump::Pump;
 use crate::host::state::{Host, State};
-
 
 /// How long a node that is dropped right after its start waits for a seed to take its writes.
 const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -48,7 +46,7 @@ impl Drop for Pumping {
 
 /// Whether a node's clock advances while a thread blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Timing {
+pub(crate) enum Timing {
     /// The clock is the system's.
     Real,
     /// The clock is the application's, and may stand still.
@@ -71,7 +69,7 @@ fn lock(slot: &Slot) -> MutexGuard<'_, Option<Pump>> {
 
 /// A [`Pump`] that makes its node leave when it is dropped, and that a [`Takeover`] can take.
 #[derive(Debug)]
-pub struct SharedPump {
+pub(crate) struct SharedPump {
     slot: Arc<Slot>,
     host: Host,
     timing: Timing,
@@ -80,7 +78,7 @@ pub struct SharedPump {
 impl SharedPump {
     /// Wraps a pump that has not run yet.
     #[must_use]
-    pub fn new(pump: Pump, timing: Timing) -> Self {
+    pub(crate) fn new(pump: Pump, timing: Timing) -> Self {
         Self {
             host: pump.driver.host.clone(),
             slot: Arc::new(Mutex::new(Some(pump))),
@@ -91,7 +89,7 @@ impl SharedPump {
     /// A guard for the handles of a node whose event loop is not dropped at the end of the process.
     /// It must be dropped after the last [`Owner`](crate::host::owner::Owner).
     #[must_use]
-    pub fn takeover(&self) -> Takeover {
+    pub(crate) fn takeover(&self) -> Takeover {
         Takeover {
             slot: Arc::downgrade(&self.slot),
             host: self.host.clone(),
@@ -102,7 +100,7 @@ impl SharedPump {
     ///
     /// # Errors
     /// As [`Pump::turn`].
-    pub fn turn(&mut self, cx: &mut Context<'_>) -> io::Result<Next> {
+    pub(crate) fn turn(&mut self, cx: &mut Context<'_>) -> io::Result<Next> {
         let _pumping = Pumping::begin();
         match &mut *lock(&self.slot) {
             Some(pump) => pump.turn(cx),
@@ -112,12 +110,12 @@ impl SharedPump {
 
     /// As [`Pump::has_store`].
     #[must_use]
-    pub fn has_store(&self) -> bool {
+    pub(crate) fn has_store(&self) -> bool {
         lock(&self.slot).as_ref().is_some_and(Pump::has_store)
     }
 
     /// As [`Pump::finish`].
-    pub fn finish(self, outcome: io::Result<()>) {
+    pub(crate) fn finish(self, outcome: io::Result<()>) {
         let _pumping = Pumping::begin();
         let pump = lock(&self.slot).take();
         if let Some(pump) = pump {
@@ -146,7 +144,7 @@ impl Drop for SharedPump {
 ///
 /// It runs the turns itself, because the event loop may need the thread that drops it.
 #[derive(Debug)]
-pub struct Takeover {
+pub(crate) struct Takeover {
     slot: Weak<Slot>,
     host: Host,
 }

@@ -1,31 +1,30 @@
 //! The event loop's side of a host: datagrams, timers, fault counts and shutdown.
 
-use std::sync::Arc;
+use std::io;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
-use std::io;
 
 use gossip_core::hosting::{HostedLifecycle, HostedRequests};
-use gossip_core::{CloseError, Instant, Node, Standing};
 use gossip_core::logging::{log, log_limited};
+use gossip_core::{CloseError, Instant, Node, Standing};
 
 use super::heap::HeapGrowth;
-use crate::host::lock::Caller;
 use super::stalls::Stalls;
+use crate::host::lock::Caller;
 use crate::host::state::{Host, Phase, State};
 use crate::host::waiters::Interest;
 use crate::host::waits::Waiter;
 use crate::transport::Datagrams;
-
 
 /// The event loop's access to the node, which a [`Pump`](super::pump::Pump) connects to a transport.
 ///
 /// Each method locks the node once, for a bounded batch at most, so handles are served even under a
 /// flood of datagrams.
 #[derive(Debug)]
-pub struct Driver {
+pub(crate) struct Driver {
     pub(crate) host: Host,
     waiter: Waiter,
     send_buffer: Vec<u8>,
@@ -240,7 +239,7 @@ impl Driver {
     /// Saves the remaining changes, closes the store, and ends the node with the loop's `outcome`.
     pub(crate) fn finish(self, outcome: io::Result<()>) {
         // Stopping comes first, so that no write is accepted after the last batch.
-        self.host.stop();
+        self.host.lock().stop();
         let _ = self.host.begin_flush();
         self.end(outcome);
     }
@@ -274,7 +273,7 @@ impl Driver {
 impl Drop for Driver {
     fn drop(&mut self) {
         if !self.host.lock().has_ended() {
-            self.host.stop();
+            self.host.lock().stop();
             // A node that has panicked may panic again, which must not prevent it from ending.
             let _ = catch_unwind(AssertUnwindSafe(|| self.host.begin_flush()));
             self.end(Err(io::Error::other(

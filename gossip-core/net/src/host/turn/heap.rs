@@ -5,7 +5,6 @@
 //! Allocating and freeing one larger block makes it extend the heap once. The block is never
 //! touched, so it adds no resident memory.
 
-
 /// Below the 128 KiB from which glibc maps a block separately, or returns free space to the system.
 const HEAP_STEP_BYTES: usize = 60 << 10;
 

@@ -1,13 +1,12 @@
 //! One turn of an event loop: moves datagrams between a [`Transport`] and a [`Driver`].
 
 use std::fmt;
+use std::io::{self, ErrorKind};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
-use std::io::{self, ErrorKind};
 
 use super::driver::{Driver, Next};
 use crate::transport::{Datagrams, Transport};
-
 
 /// The datagrams and errors handled per turn, so that a flood delays neither timers nor handles.
 pub(crate) const MAX_RECEIVES_PER_TURN: usize = 64;
@@ -46,7 +45,7 @@ const WSAENETRESET: i32 = 10052;
 
 /// Everything that an event loop does apart from waiting. The loop calls `turn`,
 /// waits for the waker or the timeout, and repeats. Then it calls `finish`.
-pub struct Pump {
+pub(crate) struct Pump {
     // The transport is dropped first, so that its address is free when the node has ended.
     pub(crate) transport: Box<dyn Transport>,
     pub(crate) driver: Driver,
@@ -77,7 +76,7 @@ type Retry = Option<Duration>;
 impl Pump {
     /// Connects a node to its transport.
     #[must_use]
-    pub fn new(mut driver: Driver, transport: Box<dyn Transport>) -> Self {
+    pub(crate) fn new(mut driver: Driver, transport: Box<dyn Transport>) -> Self {
         if transport.carries_large_datagrams() {
             driver.enable_large_datagrams();
         }

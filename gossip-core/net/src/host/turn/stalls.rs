@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use gossip_core::Instant;
 
-
 /// A loop that misses a deadline by less is only busy.
 const MIN_STALL: Duration = Duration::from_millis(20);
 

@@ -5,8 +5,6 @@ use gossip_core::{Command, UnixTime};
 
 use super::*;
 
-
-
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Blocks every lookup of `slow…` while a test holds it.

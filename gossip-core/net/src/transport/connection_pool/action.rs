@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 
 use super::frame::StreamError;
 
-
 /// Identifies a connection. A pool never reuses an id, and ignores those it no longer has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId(pub(super) u64);

@@ -16,8 +16,6 @@ use super::fallback::UdpSupport;
 use super::frame::{Frame, Preamble, address_to_bytes};
 use super::pool::Pool;
 
-
-
 /// How often tickets change. A ticket is valid in the period of its issue and in the next.
 const TICKET_PERIOD: Duration = Duration::from_secs(300);
 

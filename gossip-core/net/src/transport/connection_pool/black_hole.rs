@@ -11,8 +11,6 @@ use super::action::{CloseReason, ConnectionId};
 use super::connection::{Connection, Direction, Phase};
 use super::pool::Pool;
 
-
-
 /// A segment of this size makes a packet as large as a UDP datagram with 512 bytes of payload,
 /// which every path must carry.
 const SMALL_SEGMENT_BYTES: u32 = 500;

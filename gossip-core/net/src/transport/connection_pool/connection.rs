@@ -5,12 +5,10 @@ use std::time::Duration;
 
 use gossip_core::Instant;
 
-use crate::config::stream_limits::StreamLimits;
 use super::action::CloseReason;
 use super::frame::{Decoder, Preamble};
 use super::sender::Sender;
-
-
+use crate::config::stream_limits::StreamLimits;
 
 /// The stall timeout of a connection whose peer appears to have restarted.
 const SUPERSEDED_TIMEOUT: Duration = Duration::from_secs(1);

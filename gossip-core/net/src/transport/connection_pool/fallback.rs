@@ -9,7 +9,6 @@ use std::time::Duration;
 use gossip_core::Instant;
 use gossip_core::util::{Backoff, part};
 
-
 /// How many unanswered probes end a check with a fallback.
 const CHECK_PROBES: u32 = 8;
 /// The minimum time between the probes of a check, so that a short heartbeat interval does not make

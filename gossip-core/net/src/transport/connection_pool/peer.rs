@@ -10,8 +10,6 @@ use super::action::ConnectionId;
 use super::fallback::{Path, PathState};
 use super::queue::Queue;
 
-
-
 /// The delay before a peer is dialled again after its first failure.
 pub(super) const REDIAL_DELAY: Duration = Duration::from_millis(100);
 /// The backoff while there is no other way to reach the peer.

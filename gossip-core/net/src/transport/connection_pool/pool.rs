@@ -8,14 +8,12 @@ use gossip_core::Instant;
 use gossip_core::util::{RttEstimator, add, count};
 use siphasher::sip::SipHasher24;
 
-use crate::config::stream_limits::StreamLimits;
-use crate::transport::stream_statistics::StreamStatistics;
 use super::action::{Action, CloseReason, ConnectionId};
 use super::connection::{Connection, Direction, Phase};
 use super::frame::Preamble;
 use super::peer::{Peer, REDIAL_DELAY, canonical};
-
-
+use crate::config::stream_limits::StreamLimits;
+use crate::transport::stream_statistics::StreamStatistics;
 
 /// The maximum number of addresses that a pool keeps a record of.
 const MAX_STREAM_PEERS: usize = 16_384;

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 
 use super::frame::{address_from_bytes, address_to_bytes};
 
-
 /// No gossip datagram starts with these bytes, because its first byte is the protocol version.
 const UDP_PROBE_MAGIC: [u8; 4] = *b"GSPU";
 

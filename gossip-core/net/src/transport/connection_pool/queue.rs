@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use gossip_core::Instant;
 
-
 /// How long a datagram may wait. By then the protocol has resent or superseded it.
 const MAX_QUEUED_AGE: Duration = Duration::from_secs(3);
 /// The bytes charged for each queued datagram in addition to its payload.

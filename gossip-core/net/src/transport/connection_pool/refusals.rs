@@ -10,8 +10,6 @@ use gossip_core::Instant;
 use super::peer::canonical;
 use super::pool::{Mode, Pool};
 
-
-
 impl Pool {
     /// Handles an ICMP "port unreachable". The peer is dialled at once, since TCP may still work.
     pub(crate) fn handle_udp_refusal(&mut self, now: Instant, to: SocketAddr) {
@@ -48,8 +46,10 @@ mod tests {
     use std::net::{IpAddr, Ipv4Addr};
     use std::time::Duration;
 
-    use crate::transport::connection_pool::{Action, ConnectionId, Options, StreamLimits, encode_datagram, preamble};
     use super::*;
+    use crate::transport::connection_pool::{
+        Action, ConnectionId, Options, StreamLimits, encode_datagram, preamble,
+    };
 
     const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2);
     const NOW: Instant = Instant::ORIGIN;

@@ -16,8 +16,6 @@ use super::probe::UdpProbe;
 use super::queue::{Queue, cost};
 use super::sender::BYPASS_BYTES;
 
-
-
 /// How long a datagram waits for a proven connection before claimants get a copy.
 const CLAIMANT_DELAY: Duration = Duration::from_millis(250);
 

@@ -13,8 +13,6 @@ use gossip_core::util::RttEstimator;
 use super::frame::{Frame, Preamble};
 use super::queue::{Queue, cost, is_urgent};
 
-
-
 const MIN_STREAM_WINDOW: usize = 16 << 10;
 const INITIAL_STREAM_WINDOW: usize = 64 << 10;
 const MAX_STREAM_WINDOW: usize = 4 << 20;

@@ -14,8 +14,6 @@ use super::frame::Preamble;
 use super::peer::REDIAL_BACKOFF;
 use super::pool::Pool;
 
-
-
 /// The minimum time for which a new connection keeps its slot. It limits the rate of connections
 /// when more peers are busy than there are slots.
 const MIN_SLOT_TIME: Duration = Duration::from_millis(25);

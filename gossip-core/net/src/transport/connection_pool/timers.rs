@@ -8,8 +8,6 @@ use gossip_core::util::nanos;
 use super::action::Action;
 use super::pool::{PEER_RETENTION, Pool};
 
-
-
 /// Deadlines are rounded up to a multiple of this, because each one scans all connections.
 const TIMER_RESOLUTION: Duration = Duration::from_millis(5);
 

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use super::ready::Ticket;
-use crate::transport::detached::Detached;
 use crate::reactor::Stream;
+use crate::transport::detached::Detached;
 use crate::transport::tls::Session;
-
 
 /// Every method that returns `WouldBlock` has arranged for `ticket` to be queued again.
 #[derive(Debug)]

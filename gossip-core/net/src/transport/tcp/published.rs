@@ -4,11 +4,9 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::transport::{Monitor, TransportStats};
-use crate::transport::stream_statistics::StreamStatistics;
 use crate::transport::connection_pool::Pool;
-
-
+use crate::transport::stream_statistics::StreamStatistics;
+use crate::transport::{Monitor, TransportStats};
 
 const MAX_RECOVERED_PEERS: usize = 256;
 

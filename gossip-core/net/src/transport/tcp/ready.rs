@@ -7,7 +7,6 @@ use std::task::{Wake, Waker};
 
 use crate::transport::connection_pool::ConnectionId;
 
-
 /// A first-in, first-out queue that holds each connection at most once.
 #[derive(Debug, Default)]
 pub(super) struct ReadyQueue(Arc<Mutex<Shared>>);

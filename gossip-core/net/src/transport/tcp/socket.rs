@@ -7,8 +7,6 @@ use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
 use crate::reactor::start_connect;
 
-
-
 /// The accept queue holds a whole cluster that dials one seed at the same time.
 const BACKLOG: i32 = 1024;
 

@@ -1,14 +1,13 @@
 //! The transport on loopback sockets, over a reactor that counts calls and injects errors.
 
 use std::io::{Read, Write};
-use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::task::Waker;
 
 use super::*;
-use crate::transport::connection_pool::{encode_datagram, preamble};
 use crate::reactor::{DatagramSocket, Stream};
-
+use crate::transport::connection_pool::{encode_datagram, preamble};
 
 const LIMIT: Duration = Duration::from_secs(30);
 

@@ -13,11 +13,9 @@ use rustls::time_provider::TimeProvider;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, Error, NamedGroup, RootCertStore, ServerConfig};
 
-use crate::config::tls::{TlsError, TlsFiles};
 use super::verifier::{Role, Verifier};
 use super::{cause, pem};
-
-
+use crate::config::tls::{TlsError, TlsFiles};
 
 /// The size limit of a node's chain. rustls accepts handshake messages of up to 64 KiB.
 const MAX_CHAIN_BYTES: usize = 32 << 10;

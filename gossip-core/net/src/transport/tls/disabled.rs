@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use crate::config::tls::{TlsError, TlsFiles, TlsStatus};
 
-
 #[derive(Debug)]
 pub(super) enum Shared {}
 

@@ -9,7 +9,6 @@ use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use zeroize::Zeroizing;
 
-
 /// The size limit of a file. A bundle of all public CAs takes about 220 KiB.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 

@@ -7,12 +7,10 @@ use std::sync::Arc;
 use rustls::pki_types::UnixTime;
 use rustls::{ClientConnection, Connection, ServerConnection};
 
-use crate::config::tls::TlsCause;
 use super::cause;
 use super::shared::Shared;
 use super::verifier::Role;
-
-
+use crate::config::tls::TlsCause;
 
 /// The limit on outgoing bytes that wait for the handshake or the socket. For incoming bytes,
 /// rustls holds at most one handshake message of 64 KiB, or one record and its plaintext.

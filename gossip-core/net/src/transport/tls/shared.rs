@@ -13,11 +13,9 @@ use gossip_core::logging::{Logger, escape, log_limited};
 use rustls::pki_types::UnixTime;
 use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 
-use crate::config::tls::{TlsCause, TlsError, TlsFiles, TlsStatus};
 use super::credentials::{Credentials, Snapshot};
 use super::verifier::Role;
-
-
+use crate::config::tls::{TlsCause, TlsError, TlsFiles, TlsStatus};
 
 /// How long changed files must stay the same before the watcher loads them. A bundle that is cut
 /// between two certificates is valid, so only its stability shows that it is complete.

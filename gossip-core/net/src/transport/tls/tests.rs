@@ -12,15 +12,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
+};
 use rustls::pki_types::UnixTime;
 use rustls::time_provider::TimeProvider;
 use tempfile::TempDir;
 
-use crate::config::tls::{TlsCause, TlsError, TlsFiles};
 use super::{Session, Shared, Tls};
-
-
+use crate::config::tls::{TlsCause, TlsError, TlsFiles};
 
 const NAME: &str = "gossip.test";
 

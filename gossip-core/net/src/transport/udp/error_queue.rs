@@ -11,8 +11,6 @@ use socket2::Socket;
 
 use crate::transport::refusals::Refusals;
 
-
-
 /// The attempts at one call while new ICMP errors keep failing it.
 const MAX_ATTEMPTS: u32 = 64;
 

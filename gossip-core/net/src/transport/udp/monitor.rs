@@ -9,8 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use socket2::SockRef;
 
-use crate::transport::{TransportStats, Monitor};
-
+use crate::transport::{Monitor, TransportStats};
 
 /// Holds no descriptor, because a handle may outlive the node and must not keep its port.
 #[derive(Debug)]

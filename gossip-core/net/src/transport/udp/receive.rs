@@ -9,11 +9,9 @@ use std::time::{Instant, SystemTime};
 use quinn_udp::{RecvMeta, UdpSocketState};
 use socket2::SockRef;
 
+use crate::reactor::{DatagramSocket, Direction};
 use crate::transport::Datagrams;
 use crate::transport::arrivals::Arrivals;
-use crate::reactor::{DatagramSocket, Direction};
-
-
 
 /// A slot of this size holds any datagram and any coalesced run, so nothing is truncated.
 const SLOT_BYTES: usize = 65_536;

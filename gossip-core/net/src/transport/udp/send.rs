@@ -8,10 +8,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use quinn_udp::{Transmit, UdpSocketState};
 use socket2::Socket;
 
-use crate::transport::Datagrams;
 use super::error_queue::ErrorQueue;
-
-
+use crate::transport::Datagrams;
 
 /// A segmented send must fit one IP packet, with the headers of either IP version.
 const MAX_SEGMENTED_BYTES: usize = 65_000;

@@ -19,8 +19,6 @@ use socket2::Socket;
 
 use super::error_queue::ErrorQueue;
 
-
-
 /// How long the buffer may accept nothing before it counts as stalled. Until then a full buffer is
 /// ordinary backpressure from a slow interface.
 const STALL_TIMEOUT: Duration = Duration::from_millis(100);

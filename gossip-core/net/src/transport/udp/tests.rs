@@ -8,11 +8,9 @@ use std::net::{TcpListener, TcpStream};
 use std::task::Waker;
 use std::time::{Duration, Instant};
 
-use crate::transport::TransportStats;
 use super::*;
 use crate::reactor::{Listener, Stream};
-
-
+use crate::transport::TransportStats;
 
 /// A reactor whose sockets are polled in a loop.
 #[derive(Debug)]
@@ -64,7 +62,11 @@ impl DatagramSocket for Polled {
 fn open(address: &str, change: impl FnOnce(&mut Config)) -> io::Result<Udp> {
     let mut config = Config::new("a", address.parse().unwrap());
     change(&mut config);
-    Udp::new(crate::transport::socket::bind(config.bind)?, &config, &Polling)
+    Udp::new(
+        crate::transport::socket::bind(config.bind)?,
+        &config,
+        &Polling,
+    )
 }
 
 fn loopback(has_offload: bool) -> Udp {

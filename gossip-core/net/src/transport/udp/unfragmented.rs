@@ -10,14 +10,16 @@ use std::net::SocketAddr;
 use rustix::io::Errno;
 use socket2::Socket;
 
-
 /// Whether this platform can forbid fragmentation.
 pub(super) const IS_SUPPORTED: bool = cfg!(target_os = "linux");
 
 /// Runs `send` with fragmentation forbidden.
 #[cfg(target_os = "linux")]
 pub(super) fn send<T>(socket: &Socket, to: SocketAddr, send: impl FnOnce() -> T) -> io::Result<T> {
-    use rustix::net::sockopt::{Ipv4PathMtuDiscovery, Ipv6PathMtuDiscovery, ip_mtu_discover, ipv6_mtu_discover, set_ip_mtu_discover, set_ipv6_mtu_discover};
+    use rustix::net::sockopt::{
+        Ipv4PathMtuDiscovery, Ipv6PathMtuDiscovery, ip_mtu_discover, ipv6_mtu_discover,
+        set_ip_mtu_discover, set_ipv6_mtu_discover,
+    };
 
     let result;
     // The IPv4 option also governs the mapped destinations of a dual-stack socket.

@@ -1,6 +1,6 @@
 //! The replica's side of [prefix watches](super::watch_set).
 #![cfg_attr(
-    not(feature = "std"),
+    not(feature = "unstable-hosting"),
     allow(dead_code, reason = "only adapters create watches")
 )]
 

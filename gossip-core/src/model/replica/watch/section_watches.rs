@@ -44,13 +44,13 @@ impl SectionWatches {
         }
     }
 
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn has_due(&self) -> bool {
         !self.due.is_empty()
     }
 
     /// Takes a watch in which a key has changed. Other changes raise the [revision](Self::revision).
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn pop_due(&mut self) -> Option<u64> {
         self.due.pop_first()
     }

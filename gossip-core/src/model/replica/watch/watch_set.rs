@@ -4,7 +4,7 @@
 //! so it never sees a stale value, and repeated writes of one key use one slot. Watches do not use
 //! the change queue, so keys outside a prefix cannot make its watch overflow.
 #![cfg_attr(
-    not(feature = "std"),
+    not(feature = "unstable-hosting"),
     allow(dead_code, reason = "only adapters create watches")
 )]
 

@@ -19,7 +19,7 @@ impl SharedMap {
     }
 
     /// Whether the initial sync has ended only because there was no member to sync with.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) const fn has_synced_alone(&self) -> bool {
         self.first_sync.has_synced_alone()
     }

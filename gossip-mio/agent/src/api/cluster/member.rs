@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 
-use gossip_net::internal::float;
 use gossip_mio::gossip_core::{Key, MemberSnapshot, Name, NodeId, UnixTime};
+use gossip_net::internal::float;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::output::table::{amount, binary_amount};

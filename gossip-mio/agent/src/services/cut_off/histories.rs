@@ -9,8 +9,8 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use conformance::testkit::Cluster;
-use gossip_net::MemberFilter;
 use gossip_mio::gossip_core::{Admission, Command, MemberSnapshot, Status};
+use gossip_net::MemberFilter;
 use serde_json::json;
 
 use super::judge::Judge;

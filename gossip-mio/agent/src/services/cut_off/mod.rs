@@ -18,9 +18,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use gossip_net::MemberFilter;
 use gossip_mio::gossip_core::{Command, MemberSnapshot, Name, NodeId};
 use gossip_mio::{Config, Handle};
+use gossip_net::MemberFilter;
 
 pub(crate) use self::judge::Doubt;
 use self::judge::{Facts, Judge, Saved};

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use conformance::testkit::{Cluster, SECOND};
-use gossip_net::MemberFilter;
 use gossip_mio::gossip_core::{Command, MemberSnapshot, Status};
+use gossip_net::MemberFilter;
 
 use super::histories::{Dice, seeds};
 use super::judge::{Judge, Saved};

@@ -6,8 +6,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use gossip_net::internal::Storage;
 use gossip_mio::gossip_core::{Capability, Config, Name, Node, NodeId, Status};
+use gossip_net::internal::Storage;
 
 use super::{Diagnosis, lock};
 use crate::output::map::MAX_MAP_LAG;

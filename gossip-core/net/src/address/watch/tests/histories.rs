@@ -5,7 +5,6 @@ use std::io;
 use super::*;
 use crate::address::interfaces::Interface;
 
-
 const HISTORIES: u64 = 1000;
 const STEPS: usize = 12;
 

@@ -6,7 +6,6 @@ use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use super::*;
 use crate::transport::tls::pem;
 
-
 #[track_caller]
 fn assert_refused(disk: &Disk, role: &str, text: &str) {
     let error = disk.try_start().unwrap_err().to_string();

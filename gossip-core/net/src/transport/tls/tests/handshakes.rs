@@ -9,7 +9,6 @@ use rustls::{ClientConfig, ClientConnection, HandshakeKind, NamedGroup, Signatur
 
 use super::*;
 
-
 /// Checks that no data passes in either role, and the cause that each side reports.
 #[track_caller]
 fn assert_rejects(judge: &Disk, other: &Disk, [found, alerted]: [TlsCause; 2], text: &str) {

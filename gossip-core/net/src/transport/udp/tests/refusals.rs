@@ -6,7 +6,6 @@ use std::task::Wake;
 
 use super::*;
 
-
 const MARKER: &str = "ON_A_DEAD_LINK";
 
 fn trusting(address: &str, has_offload: bool) -> Udp {
