@@ -79,7 +79,7 @@ pub use api::write_error::WriteError;
 pub use builder::Builder;
 pub use config::advertise::{AdvertiseError, AdvertisedHost};
 pub use config::settings::{Config, SpawnError};
-pub use config::stream_limits::StreamLimits;
+pub use config::stream_limits::{InvalidLimit, StreamLimits};
 pub use config::tls::{TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus};
 pub use event_loop::EventLoop;
 #[cfg(feature = "json")]

@@ -91,64 +91,60 @@ impl Programs {
         Ok((commit, programs))
     }
 
-    /// Builds the library with the agent's features, and links the node program to it. Calling
-    /// `rustc` directly lets the baseline run the node program of the working tree.
     fn build(source: &Path, target: &Path, scope: Scope) -> Outcome<Self> {
-        // Up to 0.12.0, the agent is a feature of the library's package.
-        let agent = if source.join("gossip-mio/agent/Cargo.toml").exists() {
-            "--package=gossip-agent"
-        } else {
-            "--features=cli"
-        };
-        output(
-            cargo()
-                .current_dir(source)
-                .args(["build", "--profile=dist", "--locked", "-p", "gossip-mio"])
-                .args(DIST.map(|setting| format!("--config=profile.dist.{setting}")))
-                .args([agent, "--lib"])
-                .args((scope == Scope::NodeAndAgent).then_some("--bin=gossip"))
-                .arg("--target-dir")
-                .arg(target),
-        )?;
-        let release = target.join("dist");
-        let programs = Self::in_directory(&release);
-        let library = release.join("libgossip_mio.rlib");
-        let mut changed = fs::metadata(&library)?.modified()?;
-        for file in fs::read_dir(NODE_SOURCE)? {
-            changed = changed.max(file?.metadata()?.modified()?);
+        if scope == Scope::NodeAndAgent {
+            // Up to 0.12.0, the agent is a feature of the library's package.
+            let agent: &[&str] = if source.join("gossip-mio/agent/Cargo.toml").exists() {
+                &["--package=gossip-agent"]
+            } else {
+                &["--package=gossip-mio", "--features=cli"]
+            };
+            let mut build = dist_build(source, target);
+            output(build.args(agent).args(["--locked", "--bin=gossip"]))?;
         }
-        let built = fs::metadata(&programs.node).and_then(|file| file.modified());
-        if !built.is_ok_and(|built| built > changed) {
-            output(
-                Command::new(env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()))
-                    .current_dir(source)
-                    .arg(Path::new(NODE_SOURCE).join("main.rs"))
-                    .args([
-                        "--edition=2024",
-                        "-Copt-level=3",
-                        "-Clto",
-                        "-Ccodegen-units=1",
-                    ])
-                    .arg(format!("--extern=gossip_mio={}", library.display()))
-                    .args(search_flags(&release)?)
-                    .arg("-o")
-                    .arg(&programs.node),
-            )?;
-        }
-        Ok(programs)
+        output(&mut dist_build(&node_package(source, target)?, target))?;
+        Ok(Self::in_directory(&target.join("dist")))
     }
 }
 
-/// The flags with which `rustc` finds the dependencies in a build. Each has its own directory.
-fn search_flags(build: &Path) -> Outcome<Vec<String>> {
-    let mut flags = Vec::new();
-    for package in fs::read_dir(build.join("build"))? {
-        for unit in fs::read_dir(package?.path())? {
-            let directory = unit?.path().join("out");
-            flags.push(format!("-Ldependency={}", directory.display()));
-        }
-    }
-    Ok(flags)
+fn dist_build(directory: &Path, target: &Path) -> Command {
+    let mut command = cargo();
+    command
+        .current_dir(directory)
+        .args(["build", "--profile=dist"])
+        .args(DIST.map(|setting| format!("--config=profile.dist.{setting}")))
+        .arg("--target-dir")
+        .arg(target);
+    command
+}
+
+/// Generates a package of the working tree's node program and the library in `source`, with the
+/// agent's features. A baseline thus runs the same program.
+fn node_package(source: &Path, target: &Path) -> Outcome<PathBuf> {
+    let directory = target.join("bench-node");
+    // A string of JSON is also one of TOML.
+    let program = serde_json::to_string(&Path::new(NODE_SOURCE).join("main.rs"))?;
+    let library = serde_json::to_string(&source.join("gossip-mio"))?;
+    let manifest = format!(
+        r#"[workspace]
+
+[package]
+name = "bench-node"
+edition = "2024"
+
+[[bin]]
+name = "bench_node"
+path = {program}
+
+[dependencies.gossip-mio]
+path = {library}
+features = ["fast-encryption", "serde", "srv", "store", "tls", "tracing"]
+"#
+    );
+    fs::create_dir_all(&directory)?;
+    fs::write(directory.join("Cargo.toml"), manifest)?;
+    fs::copy(source.join("Cargo.lock"), directory.join("Cargo.lock"))?;
+    Ok(directory)
 }
 
 fn cargo() -> Command {

@@ -28,6 +28,17 @@ pub struct StreamLimits {
     pub max_total_queue_bytes: usize,
 }
 
+/// A field of [`StreamLimits`] is out of its range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{field} must be {allowed}")]
+#[non_exhaustive]
+pub struct InvalidLimit {
+    /// The field.
+    pub field: &'static str,
+    /// The valid range.
+    pub allowed: &'static str,
+}
+
 impl Default for StreamLimits {
     fn default() -> Self {
         Self {
@@ -48,43 +59,55 @@ impl StreamLimits {
     ///
     /// # Errors
     /// A message that names the first invalid field and its range.
-    pub fn validate(&self) -> Result<(), &'static str> {
+    pub fn validate(&self) -> Result<(), InvalidLimit> {
         let timeouts = Duration::from_millis(10)..=Duration::from_secs(86_400);
         let checks = [
             (
                 (2..=4096).contains(&self.max_outbound),
-                "max_outbound must be between 2 and 4096",
+                "max_outbound",
+                "between 2 and 4096",
             ),
             (
                 (4..=4096).contains(&self.max_inbound),
-                "max_inbound must be between 4 and 4096",
+                "max_inbound",
+                "between 4 and 4096",
             ),
             (
                 timeouts.contains(&self.connect_timeout),
-                "connect_timeout must be between 10 ms and 24 h",
+                "connect_timeout",
+                "between 10 ms and 24 h",
             ),
             (
                 timeouts.contains(&self.handshake_timeout),
-                "handshake_timeout must be between 10 ms and 24 h",
+                "handshake_timeout",
+                "between 10 ms and 24 h",
             ),
             (
                 timeouts.contains(&self.idle_timeout),
-                "idle_timeout must be between 10 ms and 24 h",
+                "idle_timeout",
+                "between 10 ms and 24 h",
             ),
             (
                 timeouts.contains(&self.stall_timeout),
-                "stall_timeout must be between 10 ms and 24 h",
+                "stall_timeout",
+                "between 10 ms and 24 h",
             ),
             (
                 self.max_queue_bytes >= 128 << 10,
-                "max_queue_bytes must be at least 128 KiB",
+                "max_queue_bytes",
+                "at least 128 KiB",
             ),
             (
                 self.max_total_queue_bytes >= self.max_queue_bytes,
-                "max_total_queue_bytes must be at least max_queue_bytes",
+                "max_total_queue_bytes",
+                "at least max_queue_bytes",
             ),
         ];
-        let failed = checks.into_iter().find(|(is_valid, _)| !is_valid);
-        failed.map_or(Ok(()), |(_, message)| Err(message))
+        for (is_valid, field, allowed) in checks {
+            if !is_valid {
+                return Err(InvalidLimit { field, allowed });
+            }
+        }
+        Ok(())
     }
 }

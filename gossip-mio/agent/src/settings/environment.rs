@@ -312,7 +312,7 @@ mod tests {
             let mut expected = Settings::default();
             if key.ends_with("_datagram") {
                 // A configured size is a limit even if it is the default.
-                expected.protocol.large_datagrams = Some(false);
+                expected.node.protocol.large_datagrams = Some(false);
             }
             assert_eq!(read, expected.flattened(), "{key}");
             count += 1;

@@ -276,8 +276,8 @@ mod tests {
     fn file_overrides_its_preset() {
         let settings = Settings::parse("preset = 'wan'\n[protocol]\nfanout = 5").unwrap();
         let wan = defaults_of(Preset::Wan);
-        assert_eq!(settings.protocol.fanout, Some(5));
-        assert_eq!(settings.protocol.interval, Some(wan.interval));
+        assert_eq!(settings.node.protocol.fanout, Some(5));
+        assert_eq!(settings.node.protocol.interval, Some(wan.interval));
         let settings = Settings::parse("preset = 'wan'").unwrap();
         assert_eq!(settings.tuned_preset(), wan);
         let settings = Settings::parse("preset = 'low_traffic'").unwrap();

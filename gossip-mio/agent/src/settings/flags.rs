@@ -275,11 +275,11 @@ impl Flags {
         let accepts = &mut all.node.encryption.accept_key_changes;
         *accepts = flags.accept_key_changes.unwrap_or(*accepts);
         flags.tls.apply(&mut all.node.tls);
-        all.protocol.interval = flags.interval.or(all.protocol.interval);
-        all.protocol.fanout = flags.fanout.or(all.protocol.fanout);
-        all.protocol.leave_timeout = flags.leave_timeout.or(all.protocol.leave_timeout);
-        all.protocol.coordinates = flags.coordinates.or(all.protocol.coordinates);
-        all.protocol.compression = flags.compression.or(all.protocol.compression);
+        all.node.protocol.interval = flags.interval.or(all.node.protocol.interval);
+        all.node.protocol.fanout = flags.fanout.or(all.node.protocol.fanout);
+        all.node.protocol.leave_timeout = flags.leave_timeout.or(all.node.protocol.leave_timeout);
+        all.node.protocol.coordinates = flags.coordinates.or(all.node.protocol.coordinates);
+        all.node.protocol.compression = flags.compression.or(all.node.protocol.compression);
         all.log.level = flags.log_level.unwrap_or(all.log.level);
         all.log.format = match flags.json {
             true => Format::Json,

@@ -74,9 +74,6 @@ pub(crate) struct Settings {
     pub(crate) ready: Ready,
     #[serde(deserialize_with = "table")]
     log: Log,
-    /// Replaces `node.protocol`, with the value of every key: `config print` and reloads need them.
-    #[serde(skip_deserializing)]
-    protocol: ProtocolTable,
     /// The event handlers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) on: Vec<Rule>,
@@ -158,8 +155,10 @@ fn defaults_of(preset: Preset) -> gossip_core::Config {
 
 impl Default for Settings {
     fn default() -> Self {
+        let mut node = ConfigFile::default();
+        node.protocol = ProtocolTable::of(&defaults_of(Preset::default()));
         Self {
-            node: ConfigFile::default(),
+            node,
             state_dir: None,
             in_memory: false,
             former_key: None,
@@ -168,7 +167,6 @@ impl Default for Settings {
             http: Http::default(),
             ready: Ready::default(),
             log: Log::default(),
-            protocol: ProtocolTable::of(&defaults_of(Preset::default())),
             on: Vec::new(),
             notes: Vec::new(),
             is_named_after_host: false,
@@ -181,7 +179,7 @@ impl Settings {
     /// The preset with the `[protocol]` section applied.
     fn tuned_preset(&self) -> gossip_core::Config {
         let mut config = defaults_of(self.node.preset);
-        self.protocol.apply(&mut config);
+        self.node.protocol.apply(&mut config);
         config
     }
 
@@ -275,7 +273,6 @@ impl Settings {
     pub(crate) fn config(&self) -> Result<(Config, Option<KeyFile>), Failure> {
         self.name()?;
         let mut node = self.node.clone();
-        node.protocol = self.protocol.clone();
         // A trial's first agent does not wait for a running cluster.
         node.bootstrap |= self.dev && node.seeds.is_empty() && !node.seeds_to_come;
         let mut config = node.into_config().map_err(|missing| {

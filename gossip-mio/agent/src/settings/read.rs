@@ -33,8 +33,8 @@ impl Settings {
         let node: ConfigFile = read(&shared)?;
         let mut settings: Self = read(&own)?;
         settings.node = node;
-        settings.protocol = mem::take(&mut settings.node.protocol);
-        settings.protocol = ProtocolTable::of(&settings.tuned_preset());
+        // `config print` and reloads need the value of every key.
+        settings.node.protocol = ProtocolTable::of(&settings.tuned_preset());
         Ok(settings)
     }
 }

@@ -43,13 +43,13 @@ impl Settings {
             return Ok(());
         }
         let (key, message) = match (self.node.streams.validate(), self.try_node()) {
-            (Err(message), _) => {
-                let is_named = |key: &&String| {
-                    let name = key.strip_prefix("streams.");
-                    name.is_some_and(|name| message.contains(name))
-                };
-                let key = origins.keys().find(is_named).cloned().unwrap_or_default();
-                (key, format!("invalid [streams]: {message}"))
+            (Err(error), _) => {
+                let mut key = format!("streams.{}", error.field);
+                // The default of the total is out of range only because of the limit per queue.
+                if !origins.contains_key(&key) && error.field == "max_total_queue_bytes" {
+                    "streams.max_queue_bytes".clone_into(&mut key);
+                }
+                (key, format!("invalid [streams]: {error}"))
             }
             (_, Err(SpawnError::Config(error))) => match origins.contains_key(error.field) {
                 true => (error.field.to_owned(), error.to_string()),

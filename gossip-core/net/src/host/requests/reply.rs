@@ -21,8 +21,7 @@ pub(crate) fn encode_value(value: Vec<u8>) -> Vec<u8> {
 }
 
 pub(crate) fn encode_error(message: &str) -> Vec<u8> {
-    let mut ends = (0..=MAX_ERROR_BYTES).rev();
-    let start = ends.find_map(|end| message.get(..end)).unwrap_or_default();
+    let (start, _) = message.split_at(message.floor_char_boundary(MAX_ERROR_BYTES));
     [ERROR_MARKER, start.as_bytes()].concat()
 }
 

@@ -27,7 +27,7 @@ pub(super) fn is_enabled(metadata: &Metadata<'_>, level: Level) -> bool {
     let needed = match module.split("::").next() {
         Some("gossip") => own,
         // No event reports that the advertised address has changed or is lost.
-        _ if module == "gossip_net::address_watch" => own,
+        _ if module == "gossip_net::address::watch" => own,
         // No event reports a disk error that the store works around.
         _ if metadata.target() == STORE && own <= Level::Warn => own,
         Some(name) if name.starts_with("gossip_") => own.max(Level::Debug),
