@@ -5,6 +5,7 @@ mod services;
 #[cfg(feature = "store")]
 mod stored;
 
+use std::assert_matches;
 use std::fmt::Debug;
 use std::future::Future;
 use std::io;
@@ -107,7 +108,7 @@ fn a_malformed_seed_is_refused() {
     let mut config = config("a");
     config.seeds = vec!["no where".to_owned()];
     let refused = block_on(spawn(config)).unwrap_err();
-    assert!(matches!(refused, SpawnError::Seed(_)), "{refused}");
+    assert_matches!(refused, SpawnError::Seed(_), "{refused}");
 }
 
 #[test]
@@ -116,7 +117,7 @@ fn a_node_finds_its_cluster_by_seeds_that_it_is_given_later() {
         let (a, _events) = start("a", Vec::new()).await;
         let (b, mut events) = start("b", Vec::new()).await;
         let refused = b.set_seeds(&["no where".into()]).unwrap_err();
-        assert!(matches!(refused, SpawnError::Seed(_)), "{refused}");
+        assert_matches!(refused, SpawnError::Seed(_), "{refused}");
         let seed = format!("localhost:{}", a.local_addr().port());
         b.set_seeds(&[seed]).unwrap();
         until_up(&mut events, a.id()).await;
@@ -154,10 +155,7 @@ fn an_unprotected_node_does_not_start_off_loopback() {
         Builder::new(config("a")).socket(socket),
     ] {
         let refused = block_on(builder.spawn()).unwrap_err();
-        assert!(
-            matches!(refused, SpawnError::Unprotected { .. }),
-            "{refused}"
-        );
+        assert_matches!(refused, SpawnError::Unprotected { .. }, "{refused}");
     }
 }
 
@@ -197,7 +195,7 @@ fn watches_begin_once_the_node_has_the_map_of_its_cluster() {
         b.set_seeds(&[a.local_addr().to_string()]).unwrap();
         first.join().unwrap().unwrap();
         let snapshot = soon(map.next()).await;
-        assert!(matches!(snapshot, Some(MapUpdate::Snapshot(it)) if it.len() == 2));
+        assert_matches!(snapshot, Some(MapUpdate::Snapshot(it)) if it.len() == 2);
         assert!(soon(pages.next()).await.unwrap().starts_snapshot);
         assert!(soon(state.next()).await.is_some());
         assert_eq!(soon(members.next()).await.unwrap().len(), 2);

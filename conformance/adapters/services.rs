@@ -1,5 +1,6 @@
 //! The calls from which services are built: requests, rings, the map view and metrics.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use async_std::task::block_on;
@@ -93,7 +94,7 @@ fn a_request_without_an_answer_reports_the_reason() {
             let late = node.request(server.id(), "slow", "", Duration::from_millis(20));
             assert_eq!(late.await, Err(RequestError::TimedOut));
             let long = node.request(server.id(), "slow", vec![0; MAX_VALUE + 1], LIMIT);
-            assert!(matches!(long.await, Err(RequestError::Send(_))));
+            assert_matches!(long.await, Err(RequestError::Send(_)));
             if server.id() == node.id() {
                 assert_eq!(
                     future::poll_once(unread.next()).await,
@@ -237,7 +238,7 @@ fn a_json_watch_yields_each_state_of_one_document() {
         assert!(is_idle(&mut watch).await);
         writer.map().put("port", "eighty").unwrap();
         let invalid = soon(watch.next()).await;
-        assert!(matches!(invalid, Some(Err(JsonError::Decode(_)))));
+        assert_matches!(invalid, Some(Err(JsonError::Decode(_))));
         let ttl = Duration::from_millis(1);
         writer.map().put_with_ttl("port", "81", ttl).unwrap();
         assert!(soon(watch.any(|port| port.unwrap().is_none())).await);
@@ -245,7 +246,7 @@ fn a_json_watch_yields_each_state_of_one_document() {
         assert!(soon(watch.next()).await.is_none());
 
         let mut invalid = writer.map().watch_json::<u16>("").into_iter();
-        assert!(matches!(invalid.next(), Some(Err(JsonError::Key(_)))));
+        assert_matches!(invalid.next(), Some(Err(JsonError::Key(_))));
         assert!(invalid.next().is_none());
     });
 }

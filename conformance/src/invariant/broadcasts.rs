@@ -240,6 +240,8 @@ fn is_among(incarnation: &[Sent], event: &Event, number: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::invariant::forge::generation;
 
@@ -280,14 +282,14 @@ mod tests {
         }
         assert_eq!(broadcasts.missing(READER, WRITER, SECOND), None);
         let again = broadcasts.observe(READER, &event(7, 2, "b"), SECOND);
-        assert!(matches!(again, Some(Violation::BroadcastAgain { .. })));
+        assert_matches!(again, Some(Violation::BroadcastAgain { .. }));
     }
 
     #[test]
     fn a_broadcast_that_was_never_sent_is_caught() {
         for forged in [event(7, 4, "d"), event(7, 1, "b")] {
             let found = three().observe(READER, &forged, SECOND);
-            assert!(matches!(found, Some(Violation::NeverBroadcast { .. })));
+            assert_matches!(found, Some(Violation::NeverBroadcast { .. }));
         }
     }
 

@@ -101,6 +101,8 @@ fn check_document<'a>(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use gossip_core::{AtomicBatch, NodeId};
 
     use super::*;
@@ -150,10 +152,7 @@ mod tests {
             [Some("a0"), Some("a1"), None],
         ] {
             let found = check(reads);
-            assert!(
-                matches!(found, Some(MapViolation::NotTheLast { .. })),
-                "{reads:?}"
-            );
+            assert_matches!(found, Some(MapViolation::NotTheLast { .. }), "{reads:?}");
         }
     }
 
@@ -164,10 +163,7 @@ mod tests {
             [Some("b0"), Some("b2"), None],
         ] {
             let found = check(reads);
-            assert!(
-                matches!(found, Some(MapViolation::NeverWritten { .. })),
-                "{reads:?}"
-            );
+            assert_matches!(found, Some(MapViolation::NeverWritten { .. }), "{reads:?}");
         }
     }
 }

@@ -132,6 +132,8 @@ fn digest(member: &MemberView) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::invariant::forge::{attribute, member, view};
     use gossip_core::Stamp;
@@ -159,10 +161,7 @@ mod tests {
         history.observe(&view(A, [member(A, 10, 5)]), LATEST);
         history.observe(&view(B, [member(A, 10, 5)]), LATEST);
         let found = history.observe(&view(B, [member(A, 10, 4)]), LATEST);
-        assert!(
-            matches!(found[..], [Violation::WentBack { .. }]),
-            "{found:?}"
-        );
+        assert_matches!(found[..], [Violation::WentBack { .. }], "{found:?}");
     }
 
     #[test]
@@ -173,10 +172,7 @@ mod tests {
         assert_eq!(history.observe(&view(B, [member(A, 10, 9)]), LATEST), []);
         assert_eq!(history.observe(&view(B, [member(A, 20, 1)]), LATEST), []);
         let found = history.observe(&view(B, [member(A, 10, 9)]), LATEST);
-        assert!(
-            matches!(found[..], [Violation::WentBack { .. }]),
-            "{found:?}"
-        );
+        assert_matches!(found[..], [Violation::WentBack { .. }], "{found:?}");
     }
 
     #[test]
@@ -193,8 +189,9 @@ mod tests {
         let mut history = History::default();
         history.observe(&view(A, [member(A, 10, 5)]), LATEST);
         let found = history.observe(&view(B, [member(A, 10, 6)]), LATEST);
-        assert!(
-            matches!(found[..], [Violation::ClaimedTooMuch { written: 5, .. }]),
+        assert_matches!(
+            found[..],
+            [Violation::ClaimedTooMuch { written: 5, .. }],
             "{found:?}"
         );
     }
@@ -204,10 +201,7 @@ mod tests {
         let mut history = History::default();
         history.observe(&view(A, [member(A, 10, 5)]), LATEST);
         let found = history.observe(&view(B, [member(A, 11, 1)]), LATEST);
-        assert!(
-            matches!(found[..], [Violation::NeverLived { .. }]),
-            "{found:?}"
-        );
+        assert_matches!(found[..], [Violation::NeverLived { .. }], "{found:?}");
     }
 
     #[test]
@@ -226,15 +220,17 @@ mod tests {
         let whole = seen.clone();
         seen.members[0].attributes = vec![attribute("y", "2")];
         let found = history.observe(&seen, LATEST);
-        assert!(
-            matches!(found[..], [Violation::HoldsOtherThanWritten { .. }]),
+        assert_matches!(
+            found[..],
+            [Violation::HoldsOtherThanWritten { .. }],
             "{found:?}"
         );
         let mut seen = whole;
         seen.members[0].broadcasts.push((1, b"never sent".to_vec()));
         let found = history.observe(&seen, LATEST);
-        assert!(
-            matches!(found[..], [Violation::HoldsOtherThanWritten { .. }]),
+        assert_matches!(
+            found[..],
+            [Violation::HoldsOtherThanWritten { .. }],
             "{found:?}"
         );
     }
@@ -246,9 +242,6 @@ mod tests {
         history.observe(&own(1001), LATEST);
         assert_eq!(history.observe(&own(900), LATEST), []);
         let found = history.observe(&own(800), LATEST);
-        assert!(
-            matches!(found[..], [Violation::WentBack { .. }]),
-            "{found:?}"
-        );
+        assert_matches!(found[..], [Violation::WentBack { .. }], "{found:?}");
     }
 }

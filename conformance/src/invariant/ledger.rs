@@ -223,6 +223,8 @@ impl fmt::Display for MissingWrite {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const NOW: Duration = Duration::from_secs(10);
@@ -299,7 +301,7 @@ mod tests {
         let leave = |it| ledger(&[Change::Put]).check_leave(NOW, B, it, &[(C, reads(None))]);
         assert_eq!(leave(Departure::KeepsStore), None);
         let found = leave(Departure::DiscardsData);
-        assert!(matches!(found, Some(MissingWrite::AfterLeave { .. })));
+        assert_matches!(found, Some(MissingWrite::AfterLeave { .. }));
     }
 
     #[test]

@@ -159,6 +159,8 @@ fn check_write(member: &MemberView, key: &Key, written: Option<&Value>) -> Optio
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::invariant::forge::{attribute, generation, member, view};
 
@@ -205,45 +207,30 @@ mod tests {
     fn a_live_member_that_is_missing_down_or_suspected_is_caught() {
         let mut view = right();
         view.members[0].status = Status::Down;
-        assert!(matches!(
-            truth().check(&view)[..],
-            [Violation::WrongVerdict { .. }]
-        ));
+        assert_matches!(truth().check(&view)[..], [Violation::WrongVerdict { .. }]);
         view.members[0].status = Status::Suspect;
-        assert!(matches!(
-            truth().check(&view)[..],
-            [Violation::WrongVerdict { .. }]
-        ));
+        assert_matches!(truth().check(&view)[..], [Violation::WrongVerdict { .. }]);
         view.members.remove(0);
-        assert!(matches!(
-            truth().check(&view)[..],
-            [Violation::Missing { .. }]
-        ));
+        assert_matches!(truth().check(&view)[..], [Violation::Missing { .. }]);
     }
 
     #[test]
     fn an_outdated_generation_of_a_member_is_caught() {
         let mut view = right();
         view.members[0].mark.generation = generation(0);
-        assert!(matches!(
-            truth().check(&view)[..],
-            [Violation::OldLife { .. }]
-        ));
+        assert_matches!(truth().check(&view)[..], [Violation::OldLife { .. }]);
     }
 
     #[test]
     fn a_member_that_is_gone_and_shown_as_up_is_caught() {
         let mut truth = truth();
         truth.nodes.insert(id(A), Fate::Died(generation(A)));
-        assert!(matches!(
-            truth.check(&right())[..],
-            [Violation::MissedVerdict { .. }]
-        ));
+        assert_matches!(truth.check(&right())[..], [Violation::MissedVerdict { .. }]);
         truth.nodes.insert(id(A), Fate::Left);
-        assert!(matches!(
+        assert_matches!(
             truth.check(&right())[..],
             [Violation::MissedFarewell { .. }]
-        ));
+        );
     }
 
     #[test]
@@ -252,10 +239,7 @@ mod tests {
         truth.nodes.insert(id(A), Fate::Died(generation(A)));
         let mut view = right();
         view.members[0].status = Status::Left;
-        assert!(matches!(
-            truth.check(&view)[..],
-            [Violation::MissedVerdict { .. }]
-        ));
+        assert_matches!(truth.check(&view)[..], [Violation::MissedVerdict { .. }]);
     }
 
     #[test]
@@ -271,16 +255,10 @@ mod tests {
     fn a_lost_write_and_a_resurrected_delete_are_caught() {
         let mut view = right();
         view.members[0].attributes[0] = attribute("x", "0");
-        assert!(matches!(
-            truth().check(&view)[..],
-            [Violation::LostWrite { .. }]
-        ));
+        assert_matches!(truth().check(&view)[..], [Violation::LostWrite { .. }]);
         let mut view = right();
         view.members[0].attributes.push(attribute("y", "2"));
-        assert!(matches!(
-            truth().check(&view)[..],
-            [Violation::Resurrected { .. }]
-        ));
+        assert_matches!(truth().check(&view)[..], [Violation::Resurrected { .. }]);
     }
 
     #[test]
@@ -289,8 +267,7 @@ mod tests {
             let mut view = right();
             change(&mut view);
             let found = Truth::compare(&right(), &view);
-            assert!(
-                matches!(found[..], [Violation::ViewsDiffer { differs, .. }] if differs == facet),
+            assert_matches!(found[..], [Violation::ViewsDiffer { differs, .. }] if differs == facet,
                 "{found:?}"
             );
         };
@@ -302,9 +279,9 @@ mod tests {
         differ(|view| view.members.push(member(9, 9, 9)), Facet::Presence);
         let mut view = right();
         view.table_hash = 2;
-        assert!(matches!(
+        assert_matches!(
             Truth::compare(&right(), &view)[..],
             [Violation::HashesDiffer { .. }]
-        ));
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! Wrong wall clocks. A skewed node emits `OwnClockDeviates`, its peers emit `ClockSkew`, and it
 //! recovers once its clock is corrected.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use conformance::forge::{Body, Known, item};
@@ -62,8 +63,9 @@ fn writes_replicate_again_after_a_clock_steps_ahead_and_back() {
             .expect("at once");
         for step in 0..10 {
             let refused = cluster.ask(0, put("meanwhile", "1"));
-            assert!(
-                matches!(refused, Err(CommandError::ClockAhead { .. })),
+            assert_matches!(
+                refused,
+                Err(CommandError::ClockAhead { .. }),
                 "{ahead}, {step}: {refused:?}"
             );
             cluster.pass(SECOND);
@@ -197,7 +199,7 @@ fn a_node_that_starts_with_a_fast_clock_reports_it_and_joins_once_corrected() {
             assert!(cluster.has_emitted(1, names));
         }
         let refused = cluster.ask(5, put("k", "1"));
-        assert!(matches!(refused, Err(CommandError::ClockAhead { .. })));
+        assert_matches!(refused, Err(CommandError::ClockAhead { .. }));
         cluster.set(5, "role", "db");
         for n in &late {
             cluster.set_clock(*n, 0);
@@ -347,7 +349,7 @@ fn a_node_with_few_peers_still_detects_that_its_clock_is_wrong() {
         cluster.set_clock(wrong, 2 * HOUR);
         assert!(cluster.has_emitted(wrong, deviates), "bridge: {is_bridge}");
         let refused = cluster.ask(wrong, put("k", "1"));
-        assert!(matches!(refused, Err(CommandError::ClockAhead { .. })));
+        assert_matches!(refused, Err(CommandError::ClockAhead { .. }));
         cluster.set_clock(wrong, 0);
         cluster.put(wrong, "k", "1");
         cluster.until(10 * SECOND, |cluster| all_read(cluster, "k", "1"));

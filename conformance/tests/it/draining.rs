@@ -1,5 +1,7 @@
 //! A leaving node takes no new work, and finishes the work that it has.
 
+use std::assert_matches;
+
 use conformance::service::Simulation;
 use conformance::testkit::{MILLI, MINUTE, SECOND};
 use futures_lite::StreamExt;
@@ -44,8 +46,9 @@ fn a_draining_node_leaves_all_rings_and_refuses_requests_at_once() {
     // The first request crosses the announcement.
     for node in [0, 1, 2].map(|node| cluster.handle(node)) {
         let answer = cluster.block_on(100 * MILLI, node.request(id, "echo", "", MINUTE));
-        assert!(
-            matches!(answer, Err(RequestError::NotUp | RequestError::Refused)),
+        assert_matches!(
+            answer,
+            Err(RequestError::NotUp | RequestError::Refused),
             "{answer:?}"
         );
         cluster.pass(50 * MILLI);

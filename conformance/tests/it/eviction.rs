@@ -2,6 +2,7 @@
 //! attributes and the shared map.
 
 use core::ops::Range;
+use std::assert_matches;
 use std::net::SocketAddr;
 
 use conformance::forge::{self, Body, Known};
@@ -211,7 +212,7 @@ fn fill_with(cluster: &mut Cluster, number: usize, prefix: &str) -> usize {
     for n in 0.. {
         let put = Command::put(key(&format!("{prefix}/{n}")), value("v"));
         if let Err(refused) = cluster.ask(number, put) {
-            assert!(matches!(refused, CommandError::MapFull { .. }));
+            assert_matches!(refused, CommandError::MapFull { .. });
             return n;
         }
     }
@@ -235,7 +236,7 @@ fn a_full_map_that_is_emptied_has_capacity_again_on_every_node() {
         });
         // The map is full. One node is partitioned while it is emptied.
         let refused = cluster.ask(3, Command::put(key("more"), value([7; 100])));
-        assert!(matches!(refused, Err(CommandError::MapFull { .. })));
+        assert_matches!(refused, Err(CommandError::MapFull { .. }));
         cluster.cut_off([1]);
         for n in 0..n {
             cluster.delete(deleter, &format!("key/{n}"));

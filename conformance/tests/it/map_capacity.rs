@@ -1,5 +1,7 @@
 //! The shared map at and beyond `max_map`.
 
+use std::assert_matches;
+
 use conformance::sim::Durability;
 use conformance::testkit::{Cluster, MINUTE, SECOND, key, value};
 use gossip_core::{Command, CommandError, Event, Policy};
@@ -53,7 +55,7 @@ fn a_full_map_accepts_writes_that_replace_as_much_as_they_add() {
     assert_eq!(cluster.node(0).count(&key("counter")), 10);
     let longer = Command::put(key("large/0"), value("y".repeat(400)));
     let refused = cluster.ask(0, longer);
-    assert!(matches!(refused, Err(CommandError::MapFull { .. })));
+    assert_matches!(refused, Err(CommandError::MapFull { .. }));
     // An overwrite by another node also has to name the write that it replaces.
     for (node, n) in [(0, 0), (1, 1), (1, 2), (1, 3), (1, 4), (1, 5)] {
         cluster.put(node, &format!("large/{n}"), "y".repeat(200));

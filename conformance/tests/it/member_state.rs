@@ -1,5 +1,6 @@
 //! Member state in a cluster: how it spreads, and how it ends with its owner.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use conformance::sim::network::Bandwidth;
@@ -149,7 +150,7 @@ fn the_state_of_a_departed_member_is_freed_and_no_old_store_brings_it_back() {
         cluster.crash(2);
         depart(&mut cluster, 3);
         await_state(&mut cluster, &[0, 1], 3, "");
-        assert!(matches!(cluster.status(0, 3), None | Some(Status::Left)));
+        assert_matches!(cluster.status(0, 3), None | Some(Status::Left));
         cluster.until(80 * SECOND, |cluster| {
             held(cluster, 0) + held(cluster, 1) == 0
         });
@@ -243,7 +244,7 @@ fn assert_evicts_one_section_at_a_time(seed: u64) {
         "nothing needs the space yet"
     );
     let refused = cluster.ask(0, put("k", [b'x'; 10_000]));
-    assert!(matches!(refused, Err(CommandError::MapFull { .. })));
+    assert_matches!(refused, Err(CommandError::MapFull { .. }));
     cluster.command(0, put("k", [b'x'; 2000]));
     cluster.pass(10 * SECOND);
     assert!(cluster.state(0, 4, "k").is_some(), "everything fits");
@@ -275,7 +276,7 @@ fn the_state_of_a_dead_majority_does_not_block_writes() {
     cluster.command(0, put("k", [b'x'; 4500]));
     cluster.until(SECOND, |cluster| cluster.state(1, 0, "k").is_some());
     let refused = cluster.ask(0, write("b"));
-    assert!(matches!(refused, Err(CommandError::MapFull { .. })));
+    assert_matches!(refused, Err(CommandError::MapFull { .. }));
 }
 
 #[test]

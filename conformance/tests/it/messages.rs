@@ -2,6 +2,7 @@
 //! delivered at most once, has one outcome, and is confirmed only after its delivery.
 
 use core::time::Duration;
+use std::assert_matches;
 
 use conformance::sim::network::{Delay, Effect, Nat, Scope, Shape};
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, key, value};
@@ -134,7 +135,7 @@ fn a_send_names_a_member_without_the_capability_until_it_is_rebuilt() {
     assert!(lacking.map(|member| member.name()).eq([old.clone()]));
     let command = Command::send(cluster.id(1), key("job"), value(""));
     let error = cluster.ask(0, command.clone()).unwrap_err();
-    assert!(matches!(error, CommandError::MissingCapability { .. }));
+    assert_matches!(error, CommandError::MissingCapability { .. });
     let expected = format!(
         "member {old} does not support direct messages: build it with the `messages` feature"
     );

@@ -1,5 +1,6 @@
 //! Serving and calling topics, current values, placements and typed payloads.
 
+use std::assert_matches;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -164,7 +165,7 @@ fn the_errors_of_a_handler_reach_its_caller() {
         let half = cluster.block_on(SECOND, node.call_json("half", "key", &8, SECOND));
         assert_eq!(half, Ok(4));
         let text = cluster.block_on(SECOND, node.call_json::<String>("half", "", &8, SECOND));
-        assert!(matches!(text, Err(RequestError::InvalidAnswer(_))));
+        assert_matches!(text, Err(RequestError::InvalidAnswer(_)));
         let odd = Err(RequestError::Failed("3 is odd".into()));
         let to = cluster.handle(server).id();
         assert_eq!(
@@ -201,22 +202,16 @@ fn invalid_topics_and_documents_are_refused_at_once() {
     let mut cluster = idle(1);
     let node = cluster.handle(0);
     let long = node.serve("t".repeat(120)).unwrap_err();
-    assert!(matches!(long, WriteError::TopicTooLong { .. }));
+    assert_matches!(long, WriteError::TopicTooLong { .. });
     assert!(node.set("gossip/serves/name", "1").is_err());
     let _server = node.serve("name").unwrap();
     assert!(node.unset("gossip/serves/name").is_err());
-    assert!(matches!(
-        call(&mut cluster, "", ""),
-        Err(RequestError::Send(_))
-    ));
+    assert_matches!(call(&mut cluster, "", ""), Err(RequestError::Send(_)));
     let sent = node.send_json(node.id(), "numbers", &f64::NAN);
-    assert!(matches!(sent, Err(SendError::Encode(_))));
+    assert_matches!(sent, Err(SendError::Encode(_)));
     node.shutdown();
     assert!(node.serve("name").is_err());
-    assert!(matches!(
-        call(&mut cluster, "any", ""),
-        Err(RequestError::Send(_))
-    ));
+    assert_matches!(call(&mut cluster, "any", ""), Err(RequestError::Send(_)));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The shared handle methods expand in this adapter, under its own features. `gossip-mio` tests
 //! their details.
 
+use std::assert_matches;
 use std::net::UdpSocket;
 use std::time::Duration;
 
@@ -38,11 +39,8 @@ fn a_write_that_reaches_no_member_fails_the_replication_wait_and_the_leave() {
         let (handle, _events) = spawn(config).await.unwrap();
         handle.map().put("k", "v").unwrap();
         let waited = handle.wait_replicated(1, Duration::from_millis(50)).await;
-        assert!(matches!(
-            waited,
-            Err(NotReplicated::Yet { replicas: 0, .. })
-        ));
+        assert_matches!(waited, Err(NotReplicated::Yet { replicas: 0, .. }));
         let left = handle.leave_and_wait().await;
-        assert!(matches!(left, Err(LeaveError::Incomplete(lost)) if lost.map));
+        assert_matches!(left, Err(LeaveError::Incomplete(lost)) if lost.map);
     });
 }

@@ -216,6 +216,8 @@ impl Outbox {
 
 #[cfg(test)]
 mod tests {
+    use core::assert_matches;
+
     use super::*;
     use crate::context::Answer;
     use crate::wire::message::ModeTag;
@@ -266,14 +268,8 @@ mod tests {
         outbox.push(Outgoing::Pong { to, token: 1 });
         outbox.push(answer());
         outbox.push(Outgoing::Pong { to, token: 2 });
-        assert!(matches!(
-            outbox.pop(),
-            Some(Outgoing::Pong { token: 1, .. })
-        ));
-        assert!(matches!(
-            outbox.pop(),
-            Some(Outgoing::Pong { token: 2, .. })
-        ));
+        assert_matches!(outbox.pop(), Some(Outgoing::Pong { token: 1, .. }));
+        assert_matches!(outbox.pop(), Some(Outgoing::Pong { token: 2, .. }));
         assert_eq!((outbox.pop().is_none(), outbox.dropped()), (true, 1));
     }
 }

@@ -334,6 +334,7 @@ fn gone(clock: &WallClock, now: Instant, record: &Record) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use core::assert_matches;
     use core::time::Duration;
 
     use super::*;
@@ -569,8 +570,7 @@ mod tests {
         );
         removal.contact_removed(&context.env, &context.members, &mut context.effects, 0);
         let contacted: Vec<_> = context.effects.drain_messages().collect();
-        assert!(
-            matches!(contacted[..], [Outgoing::Syn { to }] if to.address() == Some(address(7)))
+        assert_matches!(contacted[..], [Outgoing::Syn { to }] if to.address() == Some(address(7))
         );
 
         context
@@ -607,6 +607,6 @@ mod tests {
             .since(context.env.now, Duration::ZERO);
         assert_eq!(updates.collect::<Vec<_>>(), [id]);
         let emitted: Vec<_> = context.effects.drain_events().collect();
-        assert!(matches!(emitted[..], [Event::MemberRemoved { id: emitted, .. }] if emitted == id));
+        assert_matches!(emitted[..], [Event::MemberRemoved { id: emitted, .. }] if emitted == id);
     }
 }

@@ -255,6 +255,8 @@ fn with_path<T>(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -270,7 +272,7 @@ mod tests {
         };
         file.store.space().write(failing).unwrap_err();
         let again = File::open(&path).unwrap_err();
-        assert!(matches!(again, OpenError::Locked(_)), "{again}");
+        assert_matches!(again, OpenError::Locked(_), "{again}");
         file.write(&StoreBatch::default(), 1).unwrap();
     }
 

@@ -257,6 +257,7 @@ impl Writer {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::task::Wake;
@@ -272,7 +273,7 @@ mod tests {
         thread::scope(|scope| {
             let waiting = scope.spawn(|| writer.wait(number, Duration::MAX));
             drop(ShutdownGuard(&writer));
-            assert!(matches!(waiting.join(), Ok(Err(NotStored::Late(_)))));
+            assert_matches!(waiting.join(), Ok(Err(NotStored::Late(_))));
         });
     }
 

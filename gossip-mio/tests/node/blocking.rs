@@ -4,6 +4,7 @@
 mod calls;
 mod streams;
 
+use std::assert_matches;
 use std::net::UdpSocket;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -79,7 +80,7 @@ fn a_taken_address_is_refused_with_advice() {
     let holder = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = holder.local_addr().unwrap();
     let error = spawn(Config::new("a", address)).unwrap_err();
-    assert!(matches!(&error, SpawnError::Bind { address: a, .. } if *a == address));
+    assert_matches!(&error, SpawnError::Bind { address: a, .. } if *a == address);
     let message = error.to_string();
     assert!(message.contains("bind another port"), "{message}");
 }

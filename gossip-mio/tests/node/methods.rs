@@ -1,6 +1,7 @@
 //! The handle methods for members, attributes, counters, sets and JSON documents.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
+use std::assert_matches;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -193,24 +194,18 @@ fn json_documents_round_trip_or_fail_with_the_reason() {
     let (a, _events) = start("a", None);
     assert_eq!(a.map().get_json::<Vec<u16>>("ports").unwrap(), None);
     a.map().put_json("ports", &[80, 443]).unwrap();
-    assert!(matches!(
+    assert_matches!(
         a.map().get_json::<String>("ports"),
         Err(JsonError::Decode(_))
-    ));
-    assert!(matches!(
-        a.map().get_json::<String>(""),
-        Err(JsonError::Key(_))
-    ));
+    );
+    assert_matches!(a.map().get_json::<String>(""), Err(JsonError::Key(_)));
     let long = "v".repeat(MAX_MAP_VALUE);
-    assert!(matches!(
-        a.map().put_json("ports", &long),
-        Err(JsonError::Value(_))
-    ));
+    assert_matches!(a.map().put_json("ports", &long), Err(JsonError::Value(_)));
     let tuple_keys = BTreeMap::from([((1, 2), 3)]);
-    assert!(matches!(
+    assert_matches!(
         a.map().put_json("ports", &tuple_keys),
         Err(JsonError::Encode(_))
-    ));
+    );
     assert_eq!(a.map().get_json("ports").unwrap(), Some([80_u16, 443]));
 }
 
@@ -223,7 +218,7 @@ fn writes_are_at_a_peer_after_a_replication_wait_and_after_a_leave() {
     assert_eq!(a.wait_replicated(1, LIMIT), Ok(1));
     assert!(b.map().get("first").is_some());
     let too_many = a.wait_replicated(2, Duration::from_millis(50));
-    assert!(matches!(too_many, Err(NotReplicated::Yet { peers: 2, .. })));
+    assert_matches!(too_many, Err(NotReplicated::Yet { peers: 2, .. }));
 
     a.map().put("second", large).unwrap();
     assert_eq!(a.leave_and_wait(), Ok(HandOver::Complete));

@@ -5,6 +5,7 @@
     reason = "a test may panic"
 )]
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -187,7 +188,7 @@ async fn a_request_is_abandoned_only_if_it_is_dropped_while_it_waits() {
     open.truncate(2);
     node.shutdown();
     for request in open {
-        assert!(matches!(request.await, Err(RequestError::Interrupted(_))));
+        assert_matches!(request.await, Err(RequestError::Interrupted(_)));
     }
     let expected = format!(
         "abandoned={} not_sent=1 busy=1 interrupted=2",

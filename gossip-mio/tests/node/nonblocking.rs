@@ -4,6 +4,7 @@
 #[path = "../../../conformance/adapters/mod.rs"]
 mod shared;
 
+use std::assert_matches;
 use std::fmt::Debug;
 use std::net::UdpSocket;
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -80,7 +81,7 @@ fn a_wait_times_out_although_the_next_node_timer_is_later() {
     // A node that is still joining has no agreement.
     let key = Key::new("schema").unwrap();
     let late = block_on(a.wait_agreement(&key, limit));
-    assert!(matches!(late, Err(NoAgreement::NotReady(_))), "{late:?}");
+    assert_matches!(late, Err(NoAgreement::NotReady(_)), "{late:?}");
     // Without the wait, it would sleep for seven seconds.
     assert!((limit..Duration::from_secs(5)).contains(&began.elapsed()));
 }
@@ -155,8 +156,5 @@ fn a_blocking_handle_can_cross_threads_and_become_async() {
     let id = blocking.0.id();
     let (handle, mut events) = (Handle::from(blocking.0), Events::from(blocking.1));
     assert_eq!(handle.id(), id);
-    assert!(matches!(
-        block_on(events.next()),
-        Some(Event::Joined { .. })
-    ));
+    assert_matches!(block_on(events.next()), Some(Event::Joined { .. }));
 }

@@ -1,5 +1,6 @@
 //! The string-keyed views of the shared map, and placement from member snapshots.
 
+use std::assert_matches;
 use std::error::Error;
 
 use gossip_mio::gossip_core::placement::Ring;
@@ -46,7 +47,7 @@ fn an_invalid_name_fails_writes_and_reads_as_empty() -> Outcome {
     let too_long = node
         .map()
         .put("key", vec![0; gossip_core::MAX_MAP_VALUE + 1]);
-    assert!(matches!(too_long, Err(WriteError::Value(_))));
+    assert_matches!(too_long, Err(WriteError::Value(_)));
 
     // The key `a#b#c` belongs to the set `a` alone.
     node.map().shared_set("a").insert("b#c")?;

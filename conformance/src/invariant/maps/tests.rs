@@ -1,5 +1,7 @@
 //! Shows that each check of the map fails on forged views.
 
+use std::assert_matches;
+
 use gossip_core::replica::ReplicaSummary;
 use gossip_core::{Generation, Stamp};
 
@@ -122,23 +124,23 @@ fn a_node_may_open_two_logs_within_one_step() {
 #[test]
 fn a_version_that_was_never_written_is_caught() {
     let found = observe(&mut one(), &view(B, [2, 0], [write(A, 1, Some("1"))]));
-    assert!(matches!(
+    assert_matches!(
         wrong(&found),
         MapViolation::ClaimedTooMuch { written: 1, .. }
-    ));
+    );
 }
 
 #[test]
 fn a_resurrected_value_is_caught_immediately_and_at_quiescence() {
     let old = view(B, [1, 1], [write(A, 1, Some("1"))]);
     let found = observe(&mut deleted(), &old);
-    assert!(matches!(wrong(&found), MapViolation::Resurrected { .. }));
+    assert_matches!(wrong(&found), MapViolation::Resurrected { .. });
     // A may lack the delete for now, but not at quiescence.
     let mut maps = deleted();
     let old = view(A, [1, 0], [write(A, 1, Some("1"))]);
     assert_eq!(observe(&mut maps, &old), []);
     let found = check(&maps, &old, 0);
-    assert!(matches!(wrong(&found), MapViolation::Resurrected { .. }));
+    assert_matches!(wrong(&found), MapViolation::Resurrected { .. });
     // The value may stay if every node that knew of the delete has left or crashed.
     let left = maps.check(&old, UnixTime::default(), |id| id != NodeId::from_u64(B));
     assert_eq!(left, []);
@@ -154,19 +156,19 @@ fn a_value_resurrected_with_another_stamp_is_caught() {
         ..write(A, 2, Some("1"))
     };
     let found = observe(&mut maps, &view(A, [2, 1], [again]));
-    assert!(matches!(wrong(&found), MapViolation::Resurrected { .. }));
+    assert_matches!(wrong(&found), MapViolation::Resurrected { .. });
 }
 
 #[test]
 fn a_value_that_is_dropped_for_no_reason_is_caught() {
     let found = observe(&mut one(), &view(B, [1, 0], []));
-    assert!(matches!(wrong(&found), MapViolation::Lost { .. }));
+    assert_matches!(wrong(&found), MapViolation::Lost { .. });
     assert_eq!(observe(&mut deleted(), &view(A, [1, 1], [])), []);
     // B crashed before any peer learned of its delete, so A must keep the value.
     let mut maps = deleted();
     maps.end(NodeId::from_u64(B));
     let found = observe(&mut maps, &view(A, [1, 0], []));
-    assert!(matches!(wrong(&found), MapViolation::Lost { .. }));
+    assert_matches!(wrong(&found), MapViolation::Lost { .. });
 }
 
 #[test]
@@ -196,7 +198,7 @@ fn a_value_that_is_readable_after_its_ttl_is_caught() {
     maps.wrote(&key(), &view(A, [0, 0], []).held, &after.held);
     assert_eq!(check(&maps, &after, 100), []);
     let found = check(&maps, &after, 101);
-    assert!(matches!(wrong(&found), MapViolation::Outlived { .. }));
+    assert_matches!(wrong(&found), MapViolation::Outlived { .. });
 }
 
 #[test]
@@ -212,13 +214,13 @@ fn events_that_disagree_with_reads_are_caught() {
         stamp: Stamp::ZERO,
     };
     let found = maps.check_event(node, &changed(None, value("2")));
-    assert!(matches!(
+    assert_matches!(
         found,
         Some(Violation::Map(MapViolation::ToldOutOfTurn { .. }))
-    ));
+    );
     let shown = view(B, [1, 0], [write(A, 1, Some("1"))]);
     let found = maps.observe(&shown);
-    assert!(matches!(wrong(&found), MapViolation::ToldWrong { .. }));
+    assert_matches!(wrong(&found), MapViolation::ToldWrong { .. });
     assert_eq!(maps.observe(&shown), [], "the violation is reported once");
     // After lost events, the next one is not compared with earlier ones.
     maps.check_event(node, &Event::Lagged);
@@ -230,10 +232,7 @@ fn events_that_disagree_with_reads_are_caught() {
 fn more_than_two_writes_per_key_and_writer_are_caught() {
     let held = [1, 1, 1].map(|version| write(A, version, Some("1")));
     let found = observe(&mut one(), &view(B, [1, 0], held));
-    assert!(matches!(
-        wrong(&found),
-        MapViolation::TooMany { held: 3, limit: 2 }
-    ));
+    assert_matches!(wrong(&found), MapViolation::TooMany { held: 3, limit: 2 });
 }
 
 #[test]
@@ -265,7 +264,7 @@ fn maps_that_differ_at_quiescence_are_caught() {
     );
     other.summary.hash = 1;
     let found = differ(one.compare(&other));
-    assert!(matches!(found, MapViolation::Differs { .. }));
+    assert_matches!(found, MapViolation::Differs { .. });
 }
 
 const SKEW: u64 = 1000;
@@ -315,7 +314,7 @@ fn an_unexpired_value_that_is_held_but_not_read_is_caught() {
     assert_eq!(check(&maps, &holds, 1), []);
     holds.read.clear();
     let found = check(&maps, &holds, 1);
-    assert!(matches!(wrong(&found), MapViolation::NotTheLast { .. }));
+    assert_matches!(wrong(&found), MapViolation::NotTheLast { .. });
 }
 
 #[test]

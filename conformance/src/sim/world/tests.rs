@@ -1,4 +1,5 @@
 use core::time::Duration;
+use std::assert_matches;
 
 use gossip_core::Status;
 
@@ -228,11 +229,8 @@ fn adding_a_host_with_an_invalid_name_or_configuration_fails() {
     let mut world = World::new(1, Delay::constant(MILLI));
     let mut config = Config::lan();
     config.fanout = 0;
-    assert!(matches!(world.add("a", config), Err(SetupError::Config(_))));
-    assert!(matches!(
-        world.add("", Config::lan()),
-        Err(SetupError::Identity(_))
-    ));
+    assert_matches!(world.add("a", config), Err(SetupError::Config(_)));
+    assert_matches!(world.add("", Config::lan()), Err(SetupError::Identity(_)));
 }
 
 #[test]

@@ -559,6 +559,8 @@ fn is_staying(node: &Node) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     /// The failures when a fault that the operator does not know of begins before a burst of writes.
@@ -582,7 +584,7 @@ mod tests {
         assert_eq!(failures(Effect::Loss(0.0)), []);
         // Heartbeats pass, but no part of a value does.
         let found = failures(Effect::Longer(300));
-        assert!(matches!(found[0], ProcedureFailure::Slow(_)), "{found:?}");
+        assert_matches!(found[0], ProcedureFailure::Slow(_), "{found:?}");
     }
 
     #[test]

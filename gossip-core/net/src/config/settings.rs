@@ -284,6 +284,8 @@ fn bind_message(address: &SocketAddr, source: &io::Error) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -345,7 +347,7 @@ mod tests {
         unnamed.tls = Some(TlsFiles::new("ca", "cert", "key"));
         unnamed.allow_plaintext = true;
         let refusal = unnamed.check_protection();
-        assert!(matches!(refusal, Err(SpawnError::UnnamedCluster)));
+        assert_matches!(refusal, Err(SpawnError::UnnamedCluster));
         let remedies: [fn(&mut Config); 4] = [
             |config| config.node.cluster = "orders".into(),
             |config| config.tls.as_mut().unwrap().name = Some("orders.example".into()),
@@ -399,6 +401,6 @@ mod tests {
         assert_eq!(advertised.to_string(), "10.0.0.1:4000");
 
         config.seeds = vec!["no where".into()];
-        assert!(matches!(node(&config), Err(SpawnError::Seed(_))));
+        assert_matches!(node(&config), Err(SpawnError::Seed(_)));
     }
 }

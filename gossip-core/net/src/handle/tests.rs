@@ -7,6 +7,7 @@ mod failures;
 mod pump;
 mod queries;
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -328,10 +329,7 @@ fn a_dropped_event_loop_ends_every_wait() {
     assert_eq!(wakeups.load(SeqCst), 0);
     drop(driver);
     assert_eq!(wakeups.load(SeqCst), 1);
-    assert!(matches!(
-        poll(joined, probe(&host, &wakeups)),
-        Poll::Ready(Err(_))
-    ));
+    assert_matches!(poll(joined, probe(&host, &wakeups)), Poll::Ready(Err(_)));
     assert_eq!(
         events.poll_next(&Context::from_waker(Waker::noop())),
         Poll::Ready(None)
@@ -343,7 +341,7 @@ fn a_node_without_peers_leaves_without_waiting_when_its_last_owner_is_dropped() 
     let (owner, events, mut driver) = joining(None);
     let host = Host::clone(&owner);
     drop(owner);
-    assert!(matches!(turn(&mut driver), Next::Wait(_)));
+    assert_matches!(turn(&mut driver), Next::Wait(_));
     drop(events);
     // One turn for each push of the status.
     for _ in 0..3 {
@@ -361,7 +359,7 @@ fn a_node_that_is_dropped_with_writes_waits_briefly_for_its_seeds() {
     let mut turns = std::iter::repeat_with(|| turn(&mut driver));
     let next = turns.find(|it| *it != Next::Wait(Some(Duration::ZERO)));
     let limit = Duration::from_millis(500);
-    assert!(matches!(next, Some(Next::Wait(Some(wait))) if wait <= limit));
+    assert_matches!(next, Some(Next::Wait(Some(wait))) if wait <= limit);
 }
 
 /// A watch that does not wait for the map, which a joining node lacks.

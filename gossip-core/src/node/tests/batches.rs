@@ -1,5 +1,6 @@
 //! The validation of atomic batches.
 
+use core::assert_matches;
 use core::time::Duration;
 
 use super::*;
@@ -48,7 +49,7 @@ fn a_batch_is_accepted_up_to_its_limits() {
     assert_eq!(of(4, MAX_MAP_VALUE - 4).bytes(), MAX_BATCH_BYTES);
     for batch in [of(MAX_BATCH_OPERATIONS + 1, 0), of(4, MAX_MAP_VALUE - 3)] {
         let result = apply(&mut node, batch);
-        assert!(matches!(result, Err(CommandError::BatchTooLarge { .. })));
+        assert_matches!(result, Err(CommandError::BatchTooLarge { .. }));
     }
     for batch in [
         of(0, 0),
@@ -67,7 +68,7 @@ fn the_capacity_of_the_map_applies_to_a_batch_as_a_whole() {
     apply(&mut node, one("old")).unwrap();
     let two = one("x").put(key("y"), bytes(400_000));
     let result = apply(&mut node, two.clone());
-    assert!(matches!(result, Err(CommandError::MapFull { .. })));
+    assert_matches!(result, Err(CommandError::MapFull { .. }));
     apply(&mut node, two.delete(key("old"))).unwrap();
 }
 
@@ -75,7 +76,7 @@ fn the_capacity_of_the_map_applies_to_a_batch_as_a_whole() {
 fn one_invalid_operation_rejects_the_batch() {
     let mut node = node_with("a", 1, |config| config.max_value = 2000);
     let result = apply(&mut node, pair().put(key("c"), bytes(2001)));
-    assert!(matches!(result, Err(CommandError::ValueTooLarge { .. })));
+    assert_matches!(result, Err(CommandError::ValueTooLarge { .. }));
 }
 
 #[test]

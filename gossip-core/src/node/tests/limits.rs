@@ -1,5 +1,7 @@
 //! The limits on what a node stores.
 
+use core::assert_matches;
+
 use super::*;
 use crate::api::command::MAX_WATCHED;
 #[cfg(feature = "map")]
@@ -22,10 +24,7 @@ fn writes_over_the_limit_are_refused_with_the_numbers() {
 
     let mut small = node_with("a", 1, |config| config.max_datagram = 512);
     let refused = set(&mut small, "k", &[0; 1000]);
-    assert!(matches!(
-        refused,
-        Err(CommandError::EntryTooLarge { size: 1001, .. })
-    ));
+    assert_matches!(refused, Err(CommandError::EntryTooLarge { size: 1001, .. }));
 }
 
 #[test]

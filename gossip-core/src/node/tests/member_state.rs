@@ -1,5 +1,6 @@
 //! The limits of member state, and its watches.
 
+use core::assert_matches;
 use std::format;
 
 use super::*;
@@ -112,7 +113,7 @@ fn a_watch_coalesces_writes_and_overflows_only_within_its_prefix() {
 
     (0..=4096).for_each(|n| update(&mut node, put(&format!("in/{n}"), "")).unwrap());
     let found = changes(&mut node, &mut watcher);
-    assert!(matches!(&found[..], [StateChange::Snapshot(all)] if all.len() == 4098));
+    assert_matches!(&found[..], [StateChange::Snapshot(all)] if all.len() == 4098);
     node.end_state_watch(watcher);
     assert!(node.map().section_watches().is_empty());
 }

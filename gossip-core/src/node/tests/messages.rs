@@ -1,5 +1,6 @@
 //! Black-box tests of direct messages, capabilities and query overload.
 
+use core::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::string::ToString;
 
@@ -368,10 +369,8 @@ fn a_send_fails_for_a_member_that_is_unknown_incomplete_or_without_messages() {
     let mut send = |to| node.handle_command(at(2), acked(1, id(to))).unwrap_err();
     assert_eq!(send(4), CommandError::UnknownMember(id(4)));
     assert_eq!(send(6), CommandError::MemberNotUp(id(6)));
-    assert!(matches!(
-        send(5),
-        CommandError::MissingCapability { member, others: 0, .. } if member == id(5)
-    ));
+    assert_matches!(send(5),
+        CommandError::MissingCapability { member, others: 0, .. } if member == id(5));
     let lacking = node.members_without(Capability::Messages).map(|it| it.id());
     assert_eq!(lacking.collect::<Vec<_>>(), [id(5)]);
     let error = require(Capability::Messages, node.members.table.iter()).unwrap_err();

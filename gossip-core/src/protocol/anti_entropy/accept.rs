@@ -221,6 +221,8 @@ fn vote_bytes(entries: &[u8]) -> usize {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use core::assert_matches;
+
     use super::*;
     use crate::api::event::Event;
     use crate::base::hlc::Stamp;
@@ -371,7 +373,7 @@ pub(super) mod tests {
         assert_eq!(outcome, (DeltaOutcome::Done, false));
         assert_eq!(context.effects.metrics.refused_skew, 1);
         let emitted = context.effects.drain_events().next();
-        assert!(matches!(emitted, Some(Event::ClockSkew { id: ID, .. })));
+        assert_matches!(emitted, Some(Event::ClockSkew { id: ID, .. }));
     }
 
     #[test]

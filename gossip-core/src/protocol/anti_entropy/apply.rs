@@ -142,6 +142,7 @@ fn state_of(record: &Record, was: MemberState, restarted: bool) -> MemberState {
 #[cfg(test)]
 mod tests {
     use alloc::vec::Vec;
+    use core::assert_matches;
 
     use super::*;
     use crate::api::event::Event;
@@ -256,11 +257,11 @@ mod tests {
         assume(&mut context.members, NodeId::from_u64(1), Report::Up);
         log.write(0, STATUS, Some(Declared::Left.encode()));
         let events = learn(&mut context, 1, &log);
-        assert!(matches!(events[..], [Event::MemberLeft { .. }]));
+        assert_matches!(events[..], [Event::MemberLeft { .. }]);
         log.write(0, b"role", Some(b"db"));
         log.make_tombstone(0);
         let events = learn(&mut context, 1, &log);
-        assert!(matches!(events[..], [Event::MemberRemoved { .. }]));
+        assert_matches!(events[..], [Event::MemberRemoved { .. }]);
         log.write(0, b"role", Some(b"db"));
         log.make_tombstone(0);
         assert_eq!(learn(&mut context, 1, &log), []);
@@ -276,7 +277,7 @@ mod tests {
         assert_eq!(learn(&mut context, 1, &second), []);
         second.write(0, STATUS, Some(Declared::Left.encode()));
         let events = learn(&mut context, 1, &second);
-        assert!(matches!(events[..], [Event::MemberLeft { .. }]));
+        assert_matches!(events[..], [Event::MemberLeft { .. }]);
     }
 
     #[test]

@@ -169,6 +169,8 @@ fn list_limit(fill: usize) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use core::assert_matches;
+
     use super::*;
     use crate::base::identity::NodeId;
     use crate::model::member_log::attribute::Declared;
@@ -333,7 +335,7 @@ mod tests {
             &mut context.effects,
             &mut large,
         );
-        assert!(matches!(large.plan[..], [Planned::Split(_)]));
+        assert_matches!(large.plan[..], [Planned::Split(_)]);
         // All ids in this test share a prefix, so a smaller region around them is split.
         assert_eq!(context.effects.metrics.regions_crowded, 1);
         let mut dense = step(&context, 3, MODE, 5);

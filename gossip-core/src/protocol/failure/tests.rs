@@ -5,6 +5,7 @@ mod hearing;
 mod remote_recovery;
 mod removals;
 
+use core::assert_matches;
 use core::time::Duration;
 use std::vec::Vec;
 
@@ -383,10 +384,8 @@ fn a_silent_neighbour_is_pinged_suspected_and_voted_against() {
     assert_eq!(published(&context), []);
     observe_until(&mut failure, &mut context, at(10_000));
     assert!(pinged(&mut context).len() > usize::try_from(MIN_PROBE_PINGS).unwrap());
-    assert!(matches!(
-        events(&mut context)[..],
-        [Event::MemberSuspected { id, votes: 0, .. }] if id == neighbour
-    ));
+    assert_matches!(events(&mut context)[..],
+        [Event::MemberSuspected { id, votes: 0, .. }] if id == neighbour);
     assert!(context.effects.stale.own_votes && context.effects.stale.verdicts);
     failure.publish_votes(&context.env, &mut context.members, &mut context.effects);
     assert_eq!(published(&context), [neighbour]);
@@ -526,10 +525,10 @@ fn uncleared_suspicion_still_ends_with_an_event() {
             observe_until(&mut failure, &mut context, next);
         }
         let emitted = events(&mut context);
-        assert!(matches!(
+        assert_matches!(
             emitted[..],
             [Event::MemberSuspected { .. }, Event::MemberSuspected { .. }]
-        ));
+        );
         (failure, context)
     };
     let (mut failure, mut context) = suspecting();

@@ -1,6 +1,7 @@
 //! Tests of `Local` in isolation: joining, leaving, refutation, name conflicts, attributes and
 //! agreement.
 
+use core::assert_matches;
 use core::net::SocketAddr;
 use std::vec::Vec;
 
@@ -168,8 +169,7 @@ fn a_node_with_seeds_waits_three_intervals_or_until_the_table_is_learned() {
     );
     assert_eq!(local.standing(), Standing::Joining, "it asks a seed again");
     let contacted: Vec<Outgoing> = context.effects.drain_messages().collect();
-    assert!(
-        matches!(&contacted[..], [Outgoing::Syn { to }] if seeds.contains(&to.address().unwrap())),
+    assert_matches!(&contacted[..], [Outgoing::Syn { to }] if seeds.contains(&to.address().unwrap()),
         "{contacted:?}"
     );
     assert_eq!(context.effects.timers.next(), Some(at(3_050)));
@@ -421,10 +421,7 @@ fn raised_generation_exceeds_all_known_and_keeps_the_log() {
     );
     assert!(!context.effects.stale.generation, "it lies too far ahead");
     assert_eq!(context.effects.metrics.refused_skew, 1);
-    assert!(matches!(
-        drain_effects(&mut context).1[..],
-        [Event::ClockSkew { .. }]
-    ));
+    assert_matches!(drain_effects(&mut context).1[..], [Event::ClockSkew { .. }]);
 }
 
 #[test]
@@ -591,7 +588,7 @@ fn a_state_over_its_limit_may_shrink_but_not_grow() {
         b"l",
         Some(b"v"),
     );
-    assert!(matches!(grown, Err(CommandError::StateFull { .. })));
+    assert_matches!(grown, Err(CommandError::StateFull { .. }));
     attributes::set(
         &context.env,
         &mut context.members,
@@ -668,7 +665,7 @@ fn oldest_tombstones_are_collected_to_fit_attributes() {
         b"second",
         Some(&[0; 100]),
     );
-    assert!(matches!(full, Err(CommandError::StateFull { .. })));
+    assert_matches!(full, Err(CommandError::StateFull { .. }));
     for n in 0..100_u32 {
         let key = std::format!("{n}");
         attributes::set(
@@ -759,7 +756,7 @@ fn no_agreement_while_joining_or_leaving() {
     let other = context.learn(2);
     show(&mut context, other, b"1");
     let (emitted, _) = reviewed(&mut local, &mut context);
-    assert!(matches!(emitted[..], [Event::AgreementLost { .. }]));
+    assert_matches!(emitted[..], [Event::AgreementLost { .. }]);
     local.leave(&context.env, &mut context.effects, true);
     local.declare_leaving(&context.env, &mut context.members, &mut context.effects);
     attributes::set(
@@ -814,10 +811,10 @@ fn agreement_is_reported_when_reached_and_lost() {
     assert_eq!(review(&mut context), []);
     show(&mut context, members[1], b"1");
     let emitted = review(&mut context);
-    assert!(matches!(emitted[..], [Event::AgreementReached { .. }]));
+    assert_matches!(emitted[..], [Event::AgreementReached { .. }]);
     show(&mut context, members[1], b"2");
     let emitted = review(&mut context);
-    assert!(matches!(emitted[..], [Event::AgreementLost { .. }]));
+    assert_matches!(emitted[..], [Event::AgreementLost { .. }]);
     // A member that goes down does not count any more.
     let now = context.env.now;
     context
@@ -825,7 +822,7 @@ fn agreement_is_reported_when_reached_and_lost() {
         .table
         .set_state(members[1], now, crate::model::membership::MemberState::Down);
     let emitted = review(&mut context);
-    assert!(matches!(emitted[..], [Event::AgreementReached { .. }]));
+    assert_matches!(emitted[..], [Event::AgreementReached { .. }]);
     local.watches.unwatch(&mut context.members, &key);
     assert_eq!(local.is_agreed(&key), None);
 }

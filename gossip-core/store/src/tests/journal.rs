@@ -1,5 +1,6 @@
 //! The journal: its cost, corruption, and its coexistence with redb.
 
+use std::assert_matches;
 use std::ops::Range;
 
 use rand_chacha::ChaCha8Rng;
@@ -87,7 +88,7 @@ fn a_lost_page_or_an_erased_journal_is_reported() {
         bytes[lost.clone()].fill(byte);
         let disk = Disk::with(bytes);
         let error = open_store(&disk).unwrap_err();
-        assert!(matches!(error, redb::Error::Corrupted(_)), "{lost:?}");
+        assert_matches!(error, redb::Error::Corrupted(_), "{lost:?}");
     }
 }
 

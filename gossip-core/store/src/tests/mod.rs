@@ -7,6 +7,8 @@ mod full_disk;
 mod journal;
 mod node_crash;
 
+use std::assert_matches;
+
 use super::*;
 use gossip_core::{Command, Config, Identity, Instant, Key, Node, RestoreError, UnixTime, Value};
 
@@ -88,14 +90,14 @@ fn a_store_is_locked_and_bound_to_its_node() {
     let path = folder.path().join("a.redb");
     let mut store = Store::open(&path, Duration::ZERO).unwrap();
     let again = Store::open(&path, Duration::ZERO).unwrap_err();
-    assert!(matches!(again, OpenError::Locked(_)), "{again}");
+    assert_matches!(again, OpenError::Locked(_), "{again}");
     let mut first = node(&mut store, "a").unwrap();
     put(&mut first, "key", "value");
     store.append(first.poll_store().unwrap());
     drop(store);
     let mut store = Store::open(&path, Duration::ZERO).unwrap();
     let refused = node(&mut store, "b").unwrap_err();
-    assert!(matches!(refused, RestoreError::Foreign { .. }), "{refused}");
+    assert_matches!(refused, RestoreError::Foreign { .. }, "{refused}");
 }
 
 #[test]
@@ -104,11 +106,11 @@ fn a_foreign_file_is_left_untouched() {
     let path = folder.path().join("a.redb");
     std::fs::write(&path, "not a store, but a letter").unwrap();
     let refused = Store::open(&path, Duration::ZERO).unwrap_err();
-    assert!(matches!(refused, OpenError::Damaged { .. }), "{refused:?}");
+    assert_matches!(refused, OpenError::Damaged { .. }, "{refused:?}");
     let text = std::fs::read_to_string(&path).unwrap();
     assert_eq!(text, "not a store, but a letter");
     let refused = Store::open(path.join("below/a.redb"), Duration::ZERO).unwrap_err();
-    assert!(matches!(refused, OpenError::System { .. }), "{refused:?}");
+    assert_matches!(refused, OpenError::System { .. }, "{refused:?}");
 }
 
 #[test]
@@ -230,7 +232,7 @@ fn a_failed_last_checkpoint_is_reported_and_leaves_the_journal_open() {
     // A loop of links is an error that needs no broken disk.
     std::os::unix::fs::symlink(&path, &path).unwrap();
     let error = store.close().unwrap_err();
-    assert!(matches!(error, CloseError::Checkpoint(_)), "{error}");
+    assert_matches!(error, CloseError::Checkpoint(_), "{error}");
     assert_eq!(store.failure(), None);
 
     let open = Store::inspect(&moved).unwrap();
@@ -307,7 +309,7 @@ fn a_file_that_was_cut_short_or_changed_is_damaged() {
     for damaged in cut.into_iter().chain([changed]) {
         std::fs::write(&path, &damaged).unwrap();
         let refused = Store::open(&path, Duration::ZERO).unwrap_err();
-        assert!(matches!(refused, OpenError::Damaged { .. }), "{refused:?}");
+        assert_matches!(refused, OpenError::Damaged { .. }, "{refused:?}");
     }
     std::fs::write(&path, &sound).unwrap();
     Store::open(&path, Duration::ZERO).unwrap();
@@ -346,11 +348,11 @@ fn reading_needs_an_existing_file_that_no_writer_has_open() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.redb");
     let missing = Store::read(&path).unwrap_err();
-    assert!(matches!(missing, OpenError::System { .. }), "{missing}");
+    assert_matches!(missing, OpenError::System { .. }, "{missing}");
     assert!(!path.exists());
     let store = Store::open(&path, Duration::ZERO).unwrap();
-    assert!(matches!(Store::read(&path), Err(OpenError::Locked(_))));
-    assert!(matches!(Store::remove(&path), Err(OpenError::Locked(_))));
+    assert_matches!(Store::read(&path), Err(OpenError::Locked(_)));
+    assert_matches!(Store::remove(&path), Err(OpenError::Locked(_)));
     drop(store);
     assert_eq!(Store::read(&path).unwrap(), []);
     Store::remove(&path).unwrap();
@@ -368,5 +370,5 @@ fn the_lock_excludes_a_whole_file_lock_in_both_directions() {
     drop(store);
     other.try_lock().unwrap();
     let refused = Store::open(&path, Duration::ZERO).unwrap_err();
-    assert!(matches!(refused, OpenError::Locked(_)), "{refused}");
+    assert_matches!(refused, OpenError::Locked(_), "{refused}");
 }

@@ -447,6 +447,7 @@ fn key_of(segments: &[&str]) -> Result<Key, Refusal> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::Arc;
 
     use gossip_mio::{Config, spawn};
@@ -587,12 +588,12 @@ mod tests {
         let request = fields::parse(br#"{"topic":"t"}"#).unwrap();
         let mut stream = control.query(request).unwrap();
         let next = |stream: &mut _| control.journal.next_for(stream, Duration::ZERO);
-        assert!(matches!(next(&mut stream), Next::Nothing));
+        assert_matches!(next(&mut stream), Next::Nothing);
         *stream.deadline.as_mut().unwrap() -= Duration::from_secs(2) + QUERY_GRACE;
-        assert!(matches!(next(&mut stream), Next::Over));
+        assert_matches!(next(&mut stream), Next::Over);
         // A slow reader still gets the recorded events.
         (control.journal).note(Line::new("isolated", "isolated", Tone::Bad));
-        assert!(matches!(next(&mut stream), Next::Entry(_)));
+        assert_matches!(next(&mut stream), Next::Entry(_));
     }
 
     #[test]

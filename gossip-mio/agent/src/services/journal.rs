@@ -339,6 +339,7 @@ impl EventFilter {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::mpsc;
     use std::thread;
 
@@ -405,7 +406,7 @@ mod tests {
             };
             assert_eq!(object(&entry)["seq"], seq);
         }
-        assert!(matches!(journal.lock().after(last), Next::Nothing));
+        assert_matches!(journal.lock().after(last), Next::Nothing);
         assert_eq!(journal.latest(), last);
     }
 
@@ -443,7 +444,7 @@ mod tests {
         let journal = Arc::new(journal(0));
         let reader = reader(&journal, &[]);
         journal.note(Line::new("isolated", "isolated", Tone::Bad));
-        assert!(matches!(wake_up(&reader), Next::Entry(_)));
+        assert_matches!(wake_up(&reader), Next::Entry(_));
     }
 
     #[test]
@@ -459,13 +460,12 @@ mod tests {
             .map(|kind| journal.note(Line::new(kind, "", Tone::Plain)).seq);
         for (reader, seq) in [(first, rejoined), (second, rejoined), (of_marker, marker)] {
             let next = wake_up(&reader);
-            assert!(
-                matches!(&next, Next::Entry(it) if it.seq == seq),
+            assert_matches!(&next, Next::Entry(it) if it.seq == seq,
                 "{next:?}"
             );
         }
         journal.end();
-        assert!(matches!(wake_up(&idle), Next::Over));
+        assert_matches!(wake_up(&idle), Next::Over);
         assert!(journal.lock().waiting.is_empty());
     }
 
@@ -488,7 +488,7 @@ mod tests {
     #[test]
     fn only_positions_of_this_process_are_resumed() {
         let journal = Journal::from(1000);
-        assert!(matches!(journal.lock().after(0), Next::Nothing));
+        assert_matches!(journal.lock().after(0), Next::Nothing);
         journal.note(Line::new("isolated", "isolated", Tone::Bad));
         for (heard, expected) in [(7, false), (1000, true), (1001, true), (2000, false)] {
             assert_eq!(journal.has_issued(heard, None), expected, "{heard}");

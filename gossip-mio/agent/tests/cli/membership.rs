@@ -1,5 +1,7 @@
 //! Agents join, refuse and lose each other, and log that.
 
+use std::assert_matches;
+
 #[cfg(unix)]
 use gossip_mio::gossip_core::Event;
 
@@ -13,7 +15,7 @@ fn agents_join_share_attributes_and_leave_on_a_signal() {
     let up = a.wait_for("member_up", |line| line["name"] == "b");
     let event: Event =
         serde_json::from_value(up.clone()).expect("a line is an event's public form");
-    assert!(matches!(event, Event::MemberUp { .. }));
+    assert_matches!(event, Event::MemberUp { .. });
     assert_eq!(up["address"], b.address.as_str());
     assert_eq!(up["cause"], "joined");
     let role = a.wait_for("attribute_changed", |line| line["key"] == "role");

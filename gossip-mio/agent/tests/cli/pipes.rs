@@ -1,5 +1,6 @@
 //! Commands whose output has no reader, as in `gossip members | head -0`.
 
+use std::assert_matches;
 use std::fs;
 use std::io::{self, PipeWriter};
 use std::process::Stdio;
@@ -71,7 +72,7 @@ fn commands_exit_quietly_when_standard_output_is_closed() {
         let code = run(&agent, line, fs::File::create(log.path()).unwrap());
         let errors = fs::read_to_string(log.path()).unwrap();
         // A health check may still report its verdict.
-        assert!(matches!(code, Some(0 | 4)), "{line}: {code:?}: {errors}");
+        assert_matches!(code, Some(0 | 4), "{line}: {code:?}: {errors}");
         assert_eq!(errors, "", "{line}");
     }
 }

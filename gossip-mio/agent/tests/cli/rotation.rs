@@ -1,5 +1,6 @@
 //! Key changes for a whole cluster from one agent.
 
+use std::assert_matches;
 use std::fs;
 use std::process::{Command, Output, Stdio};
 
@@ -285,7 +286,7 @@ fn concurrent_rotations_leave_every_member_with_every_key_in_use() {
             rotate.spawn().unwrap()
         });
         for mut rival in rivals {
-            assert!(matches!(rival.wait().unwrap().code(), Some(0 | 4)));
+            assert_matches!(rival.wait().unwrap().code(), Some(0 | 4));
         }
         let files = ["a", "b", "c"].map(|name| hosts.read(name));
         for primary in files.iter().map(|file| file.lines().nth(1).unwrap()) {

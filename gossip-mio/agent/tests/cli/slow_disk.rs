@@ -1,5 +1,6 @@
 //! An agent whose disk has stalled: only durable writes and reloads may wait for it.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -184,10 +185,7 @@ fn only_durable_writes_wait_for_a_stalled_disk() {
     drop(stall);
     for (route, stream) in waiting {
         let answer = status(stream);
-        assert!(
-            matches!(answer, Some(200 | 409 | 503)),
-            "{route}: {answer:?}"
-        );
+        assert_matches!(answer, Some(200 | 409 | 503), "{route}: {answer:?}");
     }
     until("the roster is saved", || {
         fs::read_to_string(disk.join("a.members")).is_ok_and(|text| text.contains("NAME"))

@@ -1,5 +1,6 @@
 //! Agents with mutual TLS: replication, rotation, diagnosis, and the absence of plaintext.
 
+use std::assert_matches;
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
@@ -300,7 +301,7 @@ fn an_agent_with_tls_neither_sends_nor_accepts_plaintext() {
     stream.write_all(b"plaintext, please").unwrap();
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer).unwrap();
-    assert!(matches!(answer[..], [21, 3, _, 0, 2, 2, _]), "{answer:?}");
+    assert_matches!(answer[..], [21, 3, _, 0, 2, 2, _], "{answer:?}");
     a.wait_for("tls_failed", |line| {
         line["cause"] == "plaintext" && line["inbound"] == true
     });

@@ -1,5 +1,6 @@
 //! The blocking forms of calls, messages and subscriptions.
 
+use std::assert_matches;
 use std::thread;
 
 use gossip_mio::{Event, Handle, RequestError};
@@ -28,7 +29,7 @@ fn a_call_returns_the_answer_or_the_error_of_the_server() {
         let answer = b.call("echo", "key", "hello", LIMIT).unwrap();
         assert_eq!(answer.as_bytes(), b"hello");
         let error = b.call("echo", "key", "hello", LIMIT).unwrap_err();
-        assert!(matches!(error, RequestError::Failed { .. }), "{error}");
+        assert_matches!(error, RequestError::Failed { .. }, "{error}");
     });
 }
 

@@ -1,5 +1,6 @@
 //! The `tcp` and `auto` transports on loopback, with mock peers that misbehave.
 
+use std::assert_matches;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::sync::mpsc::channel;
@@ -139,7 +140,7 @@ fn tcp_starts_although_the_udp_port_is_taken_and_auto_does_not() {
         config.bind = holder.local_addr().unwrap();
         spawn(config)
     };
-    assert!(matches!(on_held_port(Auto), Err(SpawnError::Bind { .. })));
+    assert_matches!(on_held_port(Auto), Err(SpawnError::Bind { .. }));
     on_held_port(Tcp).unwrap();
 }
 

@@ -159,6 +159,8 @@ impl Reader {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::invariant::Violation;
     use crate::sim::network::{Effect, Fault, FaultId, Scope};
@@ -225,7 +227,7 @@ mod tests {
     #[test]
     fn a_member_that_is_marked_down_is_reported() {
         let found = run(Pattern::NewKeys, 20, Effect::Cut, |_| {});
-        assert!(matches!(found[0], ProcedureFailure::MarkedDown(_)));
+        assert_matches!(found[0], ProcedureFailure::MarkedDown(_));
     }
 
     #[test]
@@ -238,9 +240,6 @@ mod tests {
                 gossip_core::Command::put(crate::testkit::key(part), gossip_core::Value::default());
             operator.act(Action::Command(host, put));
         });
-        assert!(matches!(
-            found[0],
-            ProcedureFailure::Invariant(Violation::Map(_))
-        ));
+        assert_matches!(found[0], ProcedureFailure::Invariant(Violation::Map(_)));
     }
 }

@@ -1,5 +1,6 @@
 //! How a node ends after a panic, and after its last owner is dropped.
 
+use std::assert_matches;
 use std::panic::catch_unwind;
 
 use gossip_core::Standing;
@@ -28,7 +29,7 @@ fn a_panic_during_a_command_stops_the_node() {
     assert_eq!(turn(&mut driver), Next::Exit);
     driver.finish(Ok(()));
     let joined = poll(pin!(handle(&host).join()), Waker::noop().clone());
-    assert!(matches!(joined, Poll::Ready(Err(_))));
+    assert_matches!(joined, Poll::Ready(Err(_)));
 }
 
 #[test]

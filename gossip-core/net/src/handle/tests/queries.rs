@@ -1,5 +1,7 @@
 //! Queries between two hosts, for topics with and without a consumer.
 
+use std::assert_matches;
+
 use gossip_core::{Event, Targets};
 
 use super::*;
@@ -76,7 +78,7 @@ fn a_query_is_refused_only_while_its_topic_has_no_consumer() {
     let mut subscription = handle(&pair.server).subscribe();
     assert!(pair.ask("new").poll_with(Waker::noop()).is_pending());
     let event = subscription.poll_with(Waker::noop());
-    assert!(matches!(event, Poll::Ready(Some(Event::Query { .. }))));
+    assert_matches!(event, Poll::Ready(Some(Event::Query { .. })));
     drop(subscription);
     assert!(is_refused(&mut pair.ask("new")));
 }
@@ -94,10 +96,7 @@ fn a_dropped_server_refuses_its_unread_queries_and_can_answer_the_others() {
     assert!(is_refused(&mut unread));
     handle(&pair.server).answer(query.token, vec![]).unwrap();
     pair.run(Duration::from_millis(100));
-    assert!(matches!(
-        read.poll_with(Waker::noop()),
-        Poll::Ready(Some(_))
-    ));
+    assert_matches!(read.poll_with(Waker::noop()), Poll::Ready(Some(_)));
 }
 
 #[test]
@@ -115,14 +114,8 @@ fn a_leave_waits_for_an_answer_and_for_a_first_message() {
     };
     handle(&pair.server).answer(query.token, vec![]).unwrap();
     pair.run(Duration::from_millis(100));
-    assert!(matches!(
-        answers.poll_with(Waker::noop()),
-        Poll::Ready(Some(_))
-    ));
-    assert!(matches!(
-        messages.poll_with(Waker::noop()),
-        Poll::Ready(Some(_))
-    ));
+    assert_matches!(answers.poll_with(Waker::noop()), Poll::Ready(Some(_)));
+    assert_matches!(messages.poll_with(Waker::noop()), Poll::Ready(Some(_)));
 }
 
 #[test]
@@ -133,10 +126,7 @@ fn a_first_message_arrives_although_the_node_declares_its_leave_at_once() {
     handle(&pair.server).send(client, "bye", vec![]).unwrap();
     pair.server.command(Command::Leave).unwrap();
     pair.run(Duration::from_secs(2));
-    assert!(matches!(
-        messages.poll_with(Waker::noop()),
-        Poll::Ready(Some(_))
-    ));
+    assert_matches!(messages.poll_with(Waker::noop()), Poll::Ready(Some(_)));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The transport on loopback sockets, over a reactor that counts calls and injects errors.
 
+use std::assert_matches;
 use std::io::{Read, Write};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -108,7 +109,7 @@ impl Endpoint {
         let mut batch = Datagrams::new();
         (0..count).for_each(|_| batch.push(to, payload));
         let sent = self.tcp.poll_send(&mut cx(), &batch);
-        assert!(matches!(sent, Poll::Ready(Ok(sent)) if sent == count));
+        assert_matches!(sent, Poll::Ready(Ok(sent)) if sent == count);
     }
 
     /// Runs a turn, and returns the number of datagrams received so far.

@@ -1,6 +1,7 @@
 //! Deltas that end at an earlier state of their sender, and the journal behind them (rule M6e).
 
 use alloc::collections::BTreeMap;
+use core::assert_matches;
 
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
@@ -157,7 +158,7 @@ fn a_step_equals_a_delta_from_a_clone_of_the_sender_at_its_checkpoint() {
         moved += source.map.journal_usage().moved_writes;
     }
     let counts = (live_sets, steps - live_sets, moved);
-    assert!(matches!(counts, (10.., 10.., 100..)), "{counts:?}");
+    assert_matches!(counts, (10.., 10.., 100..), "{counts:?}");
 }
 
 #[test]

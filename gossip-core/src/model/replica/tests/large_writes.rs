@@ -1,5 +1,7 @@
 //! Long keys and large values, which deltas carry in fragments.
 
+use core::assert_matches;
+
 use super::failures::table;
 use super::*;
 use crate::base::key_value::{MAX_MAP_KEY, MAX_MAP_VALUE};
@@ -294,7 +296,7 @@ fn unpolled_changes_of_large_values_overflow_by_size() {
     assert!(a.poll_change() == Some(MapChange::Lagged));
     for _ in 0..20 {
         overwrite(&mut a);
-        assert!(matches!(a.poll_change(), Some(MapChange::Value(_))));
+        assert_matches!(a.poll_change(), Some(MapChange::Value(_)));
     }
 }
 

@@ -1,6 +1,7 @@
 //! Long operations in small steps: what readers, events and the store see between two of them.
 
 use alloc::collections::BTreeSet;
+use core::assert_matches;
 
 use alloc::collections::BTreeMap;
 
@@ -383,10 +384,7 @@ fn a_delta_is_refused_only_if_it_grows_the_values_beyond_the_limit() {
     assert_eq!(merge(&mut own, &sender), ChunkOutcome::TooLarge);
     assert_eq!(state(&own.map), before);
     delete(&mut sender, 4, "k0");
-    assert!(matches!(
-        merge(&mut own, &sender),
-        ChunkOutcome::Applied { .. }
-    ));
+    assert_matches!(merge(&mut own, &sender), ChunkOutcome::Applied { .. });
     assert_eq!(entries(&own.map), entries(&sender));
 }
 

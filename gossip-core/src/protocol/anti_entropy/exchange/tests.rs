@@ -1,5 +1,7 @@
 //! Tests of how exchange steps are answered.
 
+use core::assert_matches;
+
 use super::*;
 use crate::model::member_log::attribute::Declared;
 use crate::model::membership::Region;
@@ -328,5 +330,5 @@ fn a_node_that_is_behind_asks_another_peer_at_once() {
     );
     assert!(sync.is_behind());
     let requested = context.effects.drain_messages().last();
-    assert!(matches!(requested, Some(Outgoing::Syn { to }) if to == Receiver::Member(peer)));
+    assert_matches!(requested, Some(Outgoing::Syn { to }) if to == Receiver::Member(peer));
 }

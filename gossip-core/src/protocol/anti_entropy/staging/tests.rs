@@ -1,5 +1,7 @@
 //! Deltas whose parts are reordered, duplicated or lost.
 
+use core::assert_matches;
+
 use super::*;
 use crate::base::hlc::Stamp;
 use crate::base::rng::below;
@@ -31,9 +33,9 @@ fn reassembles_parts_below_the_gc_watermark() {
     assert_eq!((log.floor(), log.frontier()), (9, 10));
     let mut staging = Staging::default();
     let first = staging.accept(None, &delta(&log, 0, 6), Sent::Alone, MAX);
-    assert!(matches!(first, Acceptance::Kept));
+    assert_matches!(first, Acceptance::Kept);
     let second = staging.accept(None, &delta(&log, 6, 10), Sent::Alone, MAX);
-    assert!(matches!(second, Acceptance::Completed(_)));
+    assert_matches!(second, Acceptance::Completed(_));
 }
 
 #[test]
@@ -48,25 +50,25 @@ fn replica_below_the_gc_watermark_cannot_be_extended() {
     log.write(0, b"d", Some(b"value"));
     let mut staging = Staging::default();
     let rest = staging.accept(Some(&held), &delta(&log, 6, 8), Sent::Alone, MAX);
-    assert!(matches!(rest, Acceptance::Gap));
+    assert_matches!(rest, Acceptance::Gap);
 }
 
 #[test]
 fn delta_is_complete_only_with_all_parts() {
     let log = log(12);
     let mut staging = Staging::default();
-    assert!(matches!(
+    assert_matches!(
         staging.accept(None, &delta(&log, 0, 5), Sent::Alone, MAX),
         Acceptance::Kept
-    ));
+    );
     assert_eq!(
         staging.resume(ORIGIN, None).map(|prefix| prefix.upto),
         Some(5)
     );
-    assert!(matches!(
+    assert_matches!(
         staging.accept(None, &delta(&log, 5, 9), Sent::Alone, MAX),
         Acceptance::Kept
-    ));
+    );
     let Acceptance::Completed(staged) = staging.accept(None, &delta(&log, 9, 12), Sent::Alone, MAX)
     else {
         panic!("expected a complete delta")
@@ -108,9 +110,9 @@ fn older_replica_extends_a_partial_delta_and_a_newer_completes_it() {
     let mut staging = Staging::default();
     staging.accept(None, &delta(&newer, 0, 6), Sent::Alone, MAX);
     let more = staging.accept(None, &delta(&older, 6, 12), Sent::Alone, MAX);
-    assert!(matches!(more, Acceptance::Kept), "as far as 12, of 20");
+    assert_matches!(more, Acceptance::Kept, "as far as 12, of 20");
     let rest = staging.accept(None, &delta(&newer, 12, 20), Sent::Alone, MAX);
-    assert!(matches!(rest, Acceptance::Completed(_)));
+    assert_matches!(rest, Acceptance::Completed(_));
 }
 
 proptest! {
@@ -193,27 +195,27 @@ fn duplicates_are_ignored_and_gaps_reported() {
     let log = log(12);
     let mut staging = Staging::default();
     staging.accept(None, &delta(&log, 0, 5), Sent::Alone, MAX);
-    assert!(matches!(
+    assert_matches!(
         staging.accept(None, &delta(&log, 0, 5), Sent::InParts, MAX),
         Acceptance::Stale
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         staging.accept(None, &delta(&log, 0, 5), Sent::Alone, MAX),
         Acceptance::Duplicate
-    ));
+    );
     assert_eq!(
         staging.resume(ORIGIN, None).map(|prefix| prefix.upto),
         Some(5)
     );
     let mut fresh = Staging::default();
-    assert!(matches!(
+    assert_matches!(
         fresh.accept(None, &delta(&log, 5, 12), Sent::Alone, MAX),
         Acceptance::Gap
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         fresh.accept(Some(&log), &delta(&log, 0, 12), Sent::Alone, MAX),
         Acceptance::Stale
-    ));
+    );
 }
 
 #[test]
@@ -240,15 +242,15 @@ fn staging_is_bounded() {
             origin: NodeId::from_u64(n),
             ..delta(&log, 0, 5)
         };
-        assert!(matches!(
+        assert_matches!(
             staging.accept(None, &delta, Sent::Alone, MAX),
             Acceptance::Kept
-        ));
+        );
     }
     assert_eq!(staging.partials.len(), MAX_PARTIAL_DELTAS);
     assert_eq!(staging.dropped(), 68);
-    assert!(matches!(
+    assert_matches!(
         staging.accept(None, &delta(&log, 0, 5), Sent::Alone, 10),
         Acceptance::TooLarge
-    ));
+    );
 }

@@ -1,5 +1,7 @@
 //! Only proof that a silent member hears this node ends its silence (rule F4a).
 
+use core::assert_matches;
+
 use super::*;
 
 /// A rise of the loss estimate resumes the probe, which is no sign of life (rule F32).
@@ -105,7 +107,7 @@ fn pong_from_silent_member_is_confirmed() {
         Sign::Pong,
     );
     let sent: Vec<Outgoing> = context.effects.drain_messages().collect();
-    assert!(matches!(sent[..], [Outgoing::Pong { token: 0, .. }]));
+    assert_matches!(sent[..], [Outgoing::Pong { token: 0, .. }]);
     failure.on_liveness(
         &context.env,
         &mut context.members,

@@ -2,6 +2,7 @@
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
+use core::assert_matches;
 use core::net::SocketAddr;
 use std::{format, vec};
 
@@ -383,10 +384,7 @@ fn a_slightly_stale_peer_gets_batches_instead_of_a_delta() {
         a.take(b.peer(), &body);
     }
     let messages = a.messages();
-    assert!(
-        matches!(messages[..], [MapOutgoing::Chunks { .. }]),
-        "{messages:?}"
-    );
+    assert_matches!(messages[..], [MapOutgoing::Chunks { .. }], "{messages:?}");
 }
 
 #[test]
@@ -408,10 +406,10 @@ fn a_future_batch_is_reported_and_advances_no_clock() {
     );
     assert_eq!(b.context.effects.metrics.refused_skew, 1);
     let events = b.events();
-    assert!(matches!(
+    assert_matches!(
         events[..],
         [Event::ClockSkew { id: OWN, .. }, Event::MapChanged { .. }]
-    ));
+    );
 }
 
 #[test]
@@ -441,10 +439,7 @@ fn a_write_is_refused_where_the_map_is_full_but_a_delete_is_not() {
     let (mut a, _) = pair(|config| config.max_map = 300);
     a.put("k", &"v".repeat(100));
     let refused = a.try_put("other", &"v".repeat(200), Policy::LastWriteWins);
-    assert!(matches!(
-        refused,
-        Err(CommandError::MapFull { limit: 300, .. })
-    ));
+    assert_matches!(refused, Err(CommandError::MapFull { limit: 300, .. }));
     assert_eq!(a.get("other"), None);
     a.map
         .delete(
@@ -542,7 +537,7 @@ fn an_unanswered_request_yields_no_rtt_sample() {
     b.wait(60);
     b.map
         .on_gap_due(&b.context.env, &b.context.members, &mut b.context.effects);
-    assert!(matches!(b.messages()[..], [MapOutgoing::Resume { .. }]));
+    assert_matches!(b.messages()[..], [MapOutgoing::Resume { .. }]);
 }
 
 #[test]
@@ -554,7 +549,7 @@ fn a_stalled_delta_is_kept_while_its_sender_is_silent() {
     for _ in 0..20 {
         b.wait(INTERVAL_MS);
         b.maintain(Some(1));
-        assert!(matches!(b.messages()[..], [MapOutgoing::Resume { .. }]));
+        assert_matches!(b.messages()[..], [MapOutgoing::Resume { .. }]);
     }
     assert!(!b.map.receiving.is_busy(), "it holds up no other delta");
     assert_ne!(b.map.receiving.pull(&b.map.map, a.peer().origin).session, 0);

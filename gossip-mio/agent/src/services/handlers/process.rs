@@ -158,6 +158,8 @@ fn read_available(pipe: impl Read, answer: &mut Vec<u8>) {
 #[cfg(test)]
 #[cfg(unix)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     /// Runs a script, and returns its outcome and a reader of its log.
@@ -178,7 +180,7 @@ mod tests {
     fn a_hung_handler_that_never_reads_is_killed_with_its_children() {
         let script = "(sleep 30; echo survived >&2) & wait";
         let (outcome, log) = run(script, "300ms", &vec![0; 1 << 20]);
-        assert!(matches!(outcome, Err(Failed::Timeout(_))), "{outcome:?}");
+        assert_matches!(outcome, Err(Failed::Timeout(_)), "{outcome:?}");
         // The log ends when the last process that holds it has exited.
         assert_eq!(io::read_to_string(log).unwrap(), "");
     }
@@ -188,11 +190,11 @@ mod tests {
         let bytes: Vec<u8> = (0..=u8::MAX).cycle().take(MAX_VALUE + 1).collect();
         let fitting = &bytes[..MAX_VALUE];
         assert_eq!(run("cat", "40s", fitting).0.unwrap(), fitting);
-        assert!(matches!(run("cat", "40s", &bytes).0, Err(Failed::TooLarge)));
-        assert!(matches!(run("yes", "40s", b"").0, Err(Failed::TooLarge)));
+        assert_matches!(run("cat", "40s", &bytes).0, Err(Failed::TooLarge));
+        assert_matches!(run("yes", "40s", b"").0, Err(Failed::TooLarge));
         let forged = AnswerError::new(ErrorKind::Busy, "").encode();
         let (outcome, _) = run("cat", "40s", &forged);
-        assert!(matches!(outcome, Err(Failed::Reserved)));
+        assert_matches!(outcome, Err(Failed::Reserved));
     }
 
     #[test]

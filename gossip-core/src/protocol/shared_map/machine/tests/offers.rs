@@ -1,5 +1,7 @@
 //! Writes that are offered instead of pushed.
 
+use core::assert_matches;
+
 use super::*;
 use crate::base::capability::Capability;
 use crate::model::member_log::attribute::CAPABILITIES;
@@ -24,7 +26,7 @@ fn offered() -> (Side, Side) {
         panic!("one offer")
     };
     let message = Datagram::decode(offer).unwrap().message;
-    assert!(matches!(message, Message::Push(head) if head.tree == OFFER_TREE));
+    assert_matches!(message, Message::Push(head) if head.tree == OFFER_TREE);
     b.take(a.peer(), offer);
     (a, b)
 }

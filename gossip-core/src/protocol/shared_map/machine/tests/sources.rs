@@ -1,5 +1,7 @@
 //! Which sources a node uses, and how long it waits for them.
 
+use core::assert_matches;
+
 use super::*;
 use crate::protocol::shared_map::transfer::fetch::Delivery;
 
@@ -76,16 +78,13 @@ fn a_flow_that_continues_a_dropped_delta_is_cancelled_unless_requested_again() {
         b.messages()
     };
     let response = take_from_flow(&mut b, &second);
-    assert!(matches!(response[..], [MapOutgoing::Cancel { .. }]));
+    assert_matches!(response[..], [MapOutgoing::Cancel { .. }]);
 
     // The digest no longer lists the log, so the request is a version vector.
     (0..5).for_each(|_| a.maintain(None));
     b.receive_summary(&a, ModeTag::Push);
     let request = b.messages();
-    assert!(matches!(
-        request[..],
-        [MapOutgoing::Vector { ask: true, .. }]
-    ));
+    assert_matches!(request[..], [MapOutgoing::Vector { ask: true, .. }]);
     assert!(take_from_flow(&mut b, &second).is_empty(), "it is early");
     take_from_flow(&mut b, &first);
     assert!(b.map.receiving.is_busy());
