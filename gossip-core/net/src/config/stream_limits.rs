@@ -58,9 +58,9 @@ impl StreamLimits {
     /// Checks that every limit is within its range.
     ///
     /// # Errors
-    /// A message that names the first invalid field and its range.
+    /// [`InvalidLimit`] names the first invalid field and its range.
     pub fn validate(&self) -> Result<(), InvalidLimit> {
-        let timeouts = Duration::from_millis(10)..=Duration::from_secs(86_400);
+        let timeouts = Duration::from_millis(10)..=Duration::from_hours(24);
         let checks = [
             (
                 (2..=4096).contains(&self.max_outbound),

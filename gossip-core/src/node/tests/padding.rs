@@ -1,6 +1,7 @@
 //! Padding for segmentation offload.
 
 use super::*;
+use crate::hosting::HostedLifecycle;
 use crate::base::capability::FLOWS_BIT;
 use crate::model::member_log::attribute::CAPABILITIES;
 use crate::wire::datagram::{Datagram, DecodeError, SENDER_BYTES};

@@ -1,6 +1,5 @@
 //! Reads the settings from a TOML table. An error names its key and a remedy.
 
-use std::mem;
 use std::sync::LazyLock;
 
 use gossip_net::internal::config_file::{ConfigFile, ProtocolTable};
