@@ -18,7 +18,7 @@ fn a_flush_and_a_shutdown_do_not_wait_for_the_write_interval() {
     let path = folder.path().join("a.redb");
     let (key, value) = (Key::new("color").unwrap(), Value::new("blue").unwrap());
     block_on(async {
-        let pace = Duration::from_secs(3600);
+        let pace = Duration::from_hours(1);
         let (handle, _events) = restore(config("a"), Store::open(&path, pace).unwrap())
             .await
             .unwrap();
@@ -85,7 +85,7 @@ fn dropping_the_last_handle_saves_and_closes_the_store() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.redb");
     for is_restart in [false, true] {
-        let store = Store::open(&path, Duration::from_secs(3600)).unwrap();
+        let store = Store::open(&path, Duration::from_hours(1)).unwrap();
         let (handle, _) = block_on(restore(config("a"), store)).unwrap();
         assert_eq!(handle.map().get("shape").is_some(), is_restart);
         handle.map().put("color", "blue").unwrap();

@@ -112,7 +112,7 @@ mod tests {
                     let Some(left) = deadline.checked_duration_since(Instant::now()) else {
                         return Poll::Ready(true);
                     };
-                    alarm.wake_within(cx, Duration::from_secs(3600));
+                    alarm.wake_within(cx, Duration::from_hours(1));
                     alarm.wake_within(cx, left);
                     Poll::Pending
                 });

@@ -406,8 +406,8 @@ fn replays_of_a_forgotten_member_do_not_keep_it_up() {
     let mut cluster = Cluster::of((0..3).map(|_| {
         let mut config = config("c", &[1]);
         config.remove_after = Duration::from_secs(10);
-        config.gc_grace = Duration::from_secs(60);
-        config.forget_after = Duration::from_secs(60);
+        config.gc_grace = Duration::from_mins(1);
+        config.forget_after = Duration::from_mins(1);
         config
     }));
     cluster.pass(Duration::from_secs(20));

@@ -9,7 +9,7 @@ use super::reflection::{Liar, advertised};
 /// documentation.
 pub const MARKS: [&str; 2] = ["<!-- figures -->", "<!-- end of figures -->"];
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// The parameters of one row of the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -27,7 +27,7 @@ use crate::testkit::{key, value};
 const NODES: usize = 5;
 /// The time limit for all views to reflect an action. Detecting a crash takes several intervals of
 /// 200 ms.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// The interval at which views are polled. The attacker replays one burst per poll.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The number of datagrams in a burst of replays.

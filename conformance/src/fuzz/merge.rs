@@ -194,7 +194,7 @@ fn node(number: u16) -> Node {
     let mut config = Config::lan();
     config.seeds = vec![address(1), address(2), address(3)];
     config.max_datagram = 512;
-    config.gc_grace = Duration::from_secs(60);
+    config.gc_grace = Duration::from_mins(1);
     // Keep failure detection out of this target.
     config.acceptable_pause = 60.0;
     config.window = FEW_SAMPLES;

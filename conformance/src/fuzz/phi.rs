@@ -14,7 +14,7 @@ const MAX_HEARTBEATS: usize = 160;
 /// rounds.
 const MAX_GAP: Duration = Duration::from_secs(30);
 /// The length of the silence after the last heartbeat.
-const FINAL_SILENCE: Duration = Duration::from_secs(120);
+const FINAL_SILENCE: Duration = Duration::from_mins(2);
 
 /// Target `phi`: for any heartbeat times, phi is finite, non-negative and never falls during
 /// silence.

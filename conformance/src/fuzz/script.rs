@@ -163,7 +163,7 @@ fn read_config(bytes: &mut Bytes<'_>, hosts: usize) -> Config {
     config.dissemination = *bytes.pick(&[Dissemination::Eager, Dissemination::Periodic]);
     config.max_datagram = *bytes.pick(&[1400, 512]);
     config.remove_after = *bytes.pick(&[config.remove_after, config.interval * 30]);
-    config.gc_grace = *bytes.pick(&[config.gc_grace, Duration::from_secs(60)]);
+    config.gc_grace = *bytes.pick(&[config.gc_grace, Duration::from_mins(1)]);
     config
 }
 

@@ -57,7 +57,7 @@ impl Default for Backlog {
             value: 500,
             link: 1_000_000,
             peer_link: 1_000_000,
-            limit: Duration::from_secs(300),
+            limit: Duration::from_mins(5),
         }
     }
 }

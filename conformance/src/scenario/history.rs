@@ -49,7 +49,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const MAX_GAP: Duration = Duration::from_secs(30);
 
 /// The minimum and maximum duration of a partition.
-const PARTITION_DURATION: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
+const PARTITION_DURATION: (Duration, Duration) = (Duration::from_secs(5), Duration::from_mins(1));
 
 /// The maximum downtime of a restarting node.
 const MAX_DOWNTIME: Duration = Duration::from_secs(10);

@@ -30,7 +30,7 @@ pub struct Soak {
 const MIN_NODES: u32 = 5;
 
 /// The minimum and maximum duration of a period with fixed network conditions.
-const PERIOD: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(120));
+const PERIOD: (Duration, Duration) = (Duration::from_secs(10), Duration::from_mins(2));
 
 /// The upper bound on the probability that a node pauses during one period.
 const PAUSED: f64 = 0.5;

@@ -43,7 +43,7 @@ impl Options {
             seed: 1,
             delay: Delay::uniform(Duration::from_millis(1), Duration::from_millis(10)),
             disks: None,
-            settle_timeout: Duration::from_secs(120),
+            settle_timeout: Duration::from_mins(2),
             has_continuous_writes: false,
             has_endless_clients: false,
             has_kills: false,

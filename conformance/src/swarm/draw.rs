@@ -179,7 +179,7 @@ fn draw_config(rng: &mut ChaCha8Rng, hosts: usize) -> Config {
     );
     // Either longer than the run, or so short that some broadcasts expire before all nodes have
     // them.
-    let hour = Duration::from_secs(3600);
+    let hour = Duration::from_hours(1);
     config.broadcast_ttl = *choose(rng, &[hour, hour, Duration::from_secs(5)]);
     config.max_datagram = *choose(rng, &[512, 1400, 1400]);
     config.outbox = *choose(rng, &[64, 1024]);

@@ -12,7 +12,7 @@ use crate::sim::{Durability, HostId, Seeds, Time, TrialStream, between, chance, 
 /// A TTL, in intervals, that outlasts every trial: expiry cannot mask a lost value.
 const OUTLASTING_TTL: u32 = 100_000;
 
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
 
 /// What the nodes with wrong clocks can reach.
 #[derive(Clone, Copy)]

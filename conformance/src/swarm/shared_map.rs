@@ -26,7 +26,7 @@ pub(super) fn draw(
     if chance(rng, 0.5) {
         return ends;
     }
-    let minute = Duration::from_secs(60);
+    let minute = Duration::from_mins(1);
     config.gc_grace = *choose(rng, &[config.gc_grace, minute, minute]);
     config.forget_after = *choose(rng, &[config.forget_after, config.gc_grace]);
     let mut ends = ends;

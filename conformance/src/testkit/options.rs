@@ -19,7 +19,7 @@ const FEATURES: [Capability; 4] = [
 ];
 
 /// How long a cluster may take to converge after its warm-up.
-const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A builder for a simulated cluster. [`Cluster::of`] starts with these defaults:
 ///

@@ -184,10 +184,7 @@ fn a_node_that_starts_with_a_fast_clock_reports_it_and_joins_once_corrected() {
             let Some(ClockDeviation::Ahead(by)) = own else {
                 panic!("{n} reported {own:?}");
             };
-            assert!(
-                by.abs_diff(Duration::from_secs(3600)) < 3 * SECOND,
-                "{by:?}"
-            );
+            assert!(by.abs_diff(Duration::from_hours(1)) < 3 * SECOND, "{by:?}");
             let id = cluster.id(*n);
             let where_it_is = cluster.node(*n).member(id).unwrap().address();
             let names = |event: &Event| match event {
@@ -229,7 +226,7 @@ fn a_node_that_starts_with_a_slow_clock_reports_it_and_joins_once_corrected() {
     cluster.pass(60 * SECOND);
     let behind = |event: &Event| {
         matches!(event, Event::OwnClockDeviates { by: ClockDeviation::Behind(by) }
-            if by.abs_diff(Duration::from_secs(3600)) < 3 * SECOND)
+            if by.abs_diff(Duration::from_hours(1)) < 3 * SECOND)
     };
     assert!(cluster.has_emitted(8, behind));
     let skews = cluster.events().iter();

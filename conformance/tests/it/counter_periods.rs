@@ -7,7 +7,7 @@ use conformance::testkit::{Cluster, MINUTE, SECOND, key, value};
 use gossip_core::replica::{CausalContext, Replaces};
 use gossip_core::{Command, Policy};
 
-const MONTH: Duration = Duration::from_secs(31 * 24 * 3600);
+const MONTH: Duration = Duration::from_hours(31 * 24);
 
 fn add(cluster: &mut Cluster, number: usize, by: i64, ttl: Option<Duration>) {
     let key = key("hits");

@@ -86,7 +86,7 @@ fn datacenters_reduce_cross_traffic_to_a_tenth() {
         warm_up: Duration::from_secs(20),
         rests: Duration::from_secs(20),
         writes: 5,
-        limit: Duration::from_secs(120),
+        limit: Duration::from_mins(2),
     });
     let setup = Setup {
         nodes: 100,

@@ -54,7 +54,7 @@ fn no_datagram_exceeds_the_declared_limit() {
         for key in &keys {
             a.map().put(key, vec![7; 1000]).unwrap();
         }
-        let deadline = Instant::now() + Duration::from_secs(60);
+        let deadline = Instant::now() + Duration::from_mins(1);
         while !keys.iter().all(|key| b.map().get(key).is_some()) {
             assert!(Instant::now() < deadline, "no transfer at {limit} bytes");
             for event_loop in [&mut one, &mut other] {

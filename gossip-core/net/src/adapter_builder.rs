@@ -19,7 +19,8 @@ pub trait Spawner {
 }
 
 /// The start of a node by an async adapter.
-pub type Spawning = Pin<Box<dyn Future<Output = Result<(Handle, Events), SpawnError>> + Send + Sync>>;
+pub type Spawning =
+    Pin<Box<dyn Future<Output = Result<(Handle, Events), SpawnError>> + Send + Sync>>;
 
 /// Starts a node with a bound socket, a custom transport or a store. Each adapter exports it as its
 /// `Builder`.

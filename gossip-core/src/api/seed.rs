@@ -349,7 +349,7 @@ mod tests {
     fn a_name_keeps_its_addresses_while_it_cannot_be_looked_up() {
         let (one, two) = (address("10.0.0.1:1"), address("10.0.0.2:1"));
         let (other_family, local) = (address("[::1]:1"), address("127.0.0.1:9"));
-        let (minute, name) = (Duration::from_secs(60), "gossip.example:1");
+        let (minute, name) = (Duration::from_mins(1), "gossip.example:1");
         let mut seeds = SeedList::parse(&[one], &[name.to_owned()]).unwrap();
         assert_eq!(
             (seeds.addresses(), seeds.names()),

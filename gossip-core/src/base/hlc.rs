@@ -199,7 +199,7 @@ impl HybridClock {
 mod tests {
     use super::*;
 
-    const SKEW: Duration = Duration::from_secs(60);
+    const SKEW: Duration = Duration::from_mins(1);
 
     fn clock(millis: u64) -> (WallClock, HybridClock) {
         let wall = WallClock::new(Instant::ORIGIN, UnixTime::from_millis(millis), SKEW);

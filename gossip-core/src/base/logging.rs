@@ -22,7 +22,7 @@ pub const REPORTED: &str = "reported";
 
 /// The window of the rate limit. It starts with the first record of a kind.
 #[cfg(feature = "tracing")]
-const LOG_WINDOW: Duration = Duration::from_secs(60);
+const LOG_WINDOW: Duration = Duration::from_mins(1);
 
 /// The number of records of one kind that keep their level within a [`LOG_WINDOW`].
 #[cfg(feature = "tracing")]

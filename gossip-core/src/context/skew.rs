@@ -36,7 +36,7 @@ mod tests {
     fn clock_skew_is_reported_again_only_after_the_quiet_period() {
         let mut reports = SkewReports::default();
         let at = |seconds: u64| Instant::from_nanos(seconds * 1_000_000_000);
-        let quiet = Duration::from_secs(60);
+        let quiet = Duration::from_mins(1);
         let [id, other] = [1, 2].map(NodeId::from_u64);
         assert!(reports.take_due(at(0), id, quiet));
         assert!(reports.take_due(at(1), other, quiet));
@@ -51,7 +51,7 @@ mod tests {
     #[test]
     fn skew_reports_are_bounded() {
         let mut reports = SkewReports::default();
-        let quiet = Duration::from_secs(60);
+        let quiet = Duration::from_mins(1);
         let reported = (0..1000)
             .filter(|n| reports.take_due(Instant::ORIGIN, NodeId::from_u64(*n), quiet))
             .count();

@@ -16,7 +16,7 @@ const FIRST_WRITE_DELAY: Duration = Duration::from_secs(1);
 
 /// The longest time for which a former size is kept, because it stops a cluster that has shrunk for
 /// good from freeing expired values early.
-const MAX_HOLD: Duration = Duration::from_secs(10 * 24 * 3600);
+const MAX_HOLD: Duration = Duration::from_hours(10 * 24);
 
 /// The largest recent number of members.
 #[derive(Debug, Default)]

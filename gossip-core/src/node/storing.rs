@@ -19,7 +19,7 @@ use crate::model::member_log::attribute::{encode_address, user_key};
 use crate::model::membership::MemberState;
 
 /// The maximum time between two writes of the clock's latest timestamp to the store.
-const STAMP_STORE_PERIOD: Duration = Duration::from_secs(60);
+const STAMP_STORE_PERIOD: Duration = Duration::from_mins(1);
 
 /// Intervals between two scans of the members' addresses.
 const ADDRESS_SCAN_INTERVALS: u32 = 10;

@@ -471,14 +471,14 @@ mod tests {
     #[test]
     fn old_tombstones_are_pruned_and_young_ones_linger() {
         let (mut removal, mut context) = after_three_removals(|config| {
-            config.gc_grace = Duration::from_secs(60);
+            config.gc_grace = Duration::from_mins(1);
             config.forget_after = Duration::from_secs(160);
         });
         let (removal, context) = (&mut removal, &mut context);
         assert_eq!(prune_due(removal, context, 179), 4, "160 s and a sixteenth");
         assert_eq!(prune_due(removal, context, 181), 2, "older than 160 s");
         context.env.config.max_tombstones = 0;
-        context.env.config.forget_after = Duration::from_secs(3600);
+        context.env.config.forget_after = Duration::from_hours(1);
         assert_eq!(
             prune_due(removal, context, 93),
             2,

@@ -294,7 +294,7 @@ fn commands() -> Vec<Command> {
             key: key.clone(),
             by: -3,
         },
-        Command::add_with_ttl(key.clone(), 1, Duration::from_secs(60)),
+        Command::add_with_ttl(key.clone(), 1, Duration::from_mins(1)),
         Command::ImportReceipts {
             key: key.clone(),
             receipts: [1].into(),

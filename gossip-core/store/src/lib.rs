@@ -90,7 +90,7 @@ type Record = (Vec<u8>, Vec<u8>);
 
 /// The upper limit of the time between two batches, so that adding it to an `Instant` cannot
 /// overflow.
-const MAX_PACE: Duration = Duration::from_secs(100 * 365 * 86_400);
+const MAX_PACE: Duration = Duration::from_hours(100 * 365 * 24);
 
 /// A node's store file and its writer thread. Dropping the store [closes](Self::close) it.
 #[derive(Debug)]

@@ -74,7 +74,7 @@ fn a_cancelled_wait_releases_its_watch() {
 fn a_wait_times_out_although_the_next_node_timer_is_later() {
     let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
     let mut config = Config::new("a", "127.0.0.1:0".parse().unwrap());
-    config.node.interval = Duration::from_secs(60);
+    config.node.interval = Duration::from_mins(1);
     config.seeds = vec![silent.local_addr().unwrap().to_string()];
     let (a, _events) = block_on(spawn(config)).unwrap();
     let (began, limit) = (Instant::now(), Duration::from_millis(30));

@@ -145,7 +145,7 @@ impl Peer for Chitchat {
             listen_addr: own,
             seed_nodes: seeds(own).map(|seed| seed.to_string()).collect(),
             failure_detector_config: FailureDetectorConfig::default(),
-            marked_for_deletion_grace_period: Duration::from_secs(15 * 60),
+            marked_for_deletion_grace_period: Duration::from_mins(15),
             catchup_callback: None,
             extra_liveness_predicate: None,
             // The latest version, which new clusters can use: its datagrams are a tenth as long.

@@ -14,7 +14,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const IDLE_PERIOD: Duration = Duration::from_secs(30);
 
 /// The timeout of each wait.
-const LIMIT: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_mins(1);
 
 /// The number of sequential writes. `CRASHES` is the number of sequential crashes.
 const WRITES: usize = 10;

@@ -27,7 +27,7 @@ const SETTINGS: [[&str; 2]; 8] = [
 ];
 
 const START_ATTEMPTS: u32 = 3;
-const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
+const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// What the servers of a deployment have in common.
 pub(crate) struct Setup {

@@ -24,7 +24,7 @@ use crate::{Outcome, serve};
 
 /// The time between commits, as with Redis's `appendfsync everysec`.
 const STORE_PACE: Duration = Duration::from_secs(1);
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
+const FLUSH_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Default)]
 struct Observed {

@@ -11,7 +11,7 @@ use crate::case::Probe;
 use crate::shape::Shape;
 
 /// A TTL that outlasts a measurement.
-pub(crate) const TTL: Duration = Duration::from_secs(600);
+pub(crate) const TTL: Duration = Duration::from_mins(10);
 
 /// A write, with its key and value.
 #[derive(Clone, Copy)]

@@ -302,7 +302,7 @@ const fn write_once(writes: u32) -> Scenario {
         warm_up: WARM_UP,
         writes,
         to: Place::Attribute,
-        limit: Duration::from_secs(120),
+        limit: Duration::from_mins(2),
     })
 }
 

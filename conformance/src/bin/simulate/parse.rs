@@ -77,7 +77,7 @@ mod tests {
     fn durations_need_their_unit() {
         assert_eq!(duration("10ms"), Ok(Duration::from_millis(10)));
         assert_eq!(duration("1.5s"), Ok(Duration::from_millis(1500)));
-        assert_eq!(duration("48h"), Ok(Duration::from_secs(172_800)));
+        assert_eq!(duration("48h"), Ok(Duration::from_hours(48)));
         for wrong in ["10", "ms", "-1s", "1 s", "1d"] {
             assert!(duration(wrong).is_err(), "{wrong}");
         }

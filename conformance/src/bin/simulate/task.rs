@@ -36,7 +36,7 @@ const DETECTOR_WARM_UP: u32 = 70;
 /// The intervals until the traffic of the join has subsided.
 const JOIN_WARM_UP: u32 = 20;
 /// A generous timeout for conditions that normally take a few seconds.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 impl Command {
     /// The task that the subcommand selects.

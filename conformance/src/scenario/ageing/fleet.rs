@@ -23,7 +23,7 @@ const MAX_WAIT_INTERVALS: u32 = 600;
 const EXPIRY_SLACK_INTERVALS: u32 = 3;
 
 const KILLED_SHARE: f64 = 0.1;
-const REAL_DAY: Duration = Duration::from_secs(24 * 3600);
+const REAL_DAY: Duration = Duration::from_hours(24);
 
 /// The nodes in even slots keep their name and their store. The others get a new name and address
 /// with each process, and have no store.

@@ -109,7 +109,7 @@ pub(super) fn delete_prefix<A: Adapter>(stage: &Stage<A>) -> Check {
 
 pub(super) fn ttl<A: Adapter>(stage: &Stage<A>) -> Check {
     let a = stage.start("a", &[])?;
-    let (handle, hour) = (calls(stage, &a)?, Duration::from_secs(3600));
+    let (handle, hour) = (calls(stage, &a)?, Duration::from_hours(1));
     ok(handle.put_with_ttl("lease", "v", hour))?;
     a.commands(Command::put(key("plain")?, value("v")?))?;
     let left = handle.ttl(&key("lease")?);

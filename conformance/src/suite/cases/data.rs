@@ -196,7 +196,7 @@ pub(super) fn query<A: Adapter>(stage: &Stage<A>) -> Check {
             name: key("who")?,
             payload: value("are you?")?,
             // Longer than the case waits, so the query must complete without its timeout.
-            timeout: Duration::from_secs(60),
+            timeout: Duration::from_mins(1),
         })
     };
     ask(&a, 1, Targets::All)?;

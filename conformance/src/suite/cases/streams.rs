@@ -8,7 +8,7 @@ use crate::suite::stage::{Check, Failure, Peer, Stage, ensure, fail};
 use crate::suite::{Adapter, NoEvent};
 
 /// Longer than any case may take, so a wait that reaches it fails the case.
-pub(super) const FOREVER: Duration = Duration::from_secs(3600);
+pub(super) const FOREVER: Duration = Duration::from_hours(1);
 
 pub(super) fn unsupported<A: Adapter>(adapter: &A) -> Option<&'static str> {
     (adapter.calls().is_none()).then_some(NO_CALLS)

@@ -167,7 +167,7 @@ pub(super) fn blocked_write<A: Adapter>(stage: &Stage<A>) -> Check {
 
 /// Stepping the wall clock forwards and backwards loses no write and marks no member down.
 pub(super) fn wall_clock<A: Adapter>(stage: &Stage<A>) -> Check {
-    const HOUR: Duration = Duration::from_secs(3600);
+    const HOUR: Duration = Duration::from_hours(1);
     let [mut a, mut b, mut c] = stage.cluster()?;
     let wall = SystemTime::now();
     for wall in [wall + HOUR, wall - HOUR] {

@@ -8,7 +8,7 @@ use gossip_core::{Command, SeedList};
 use crate::sim::{HostId, Time, World};
 
 /// The default time between lookups of a name, unless it is the node's turn.
-const RESOLVE_EVERY: Duration = Duration::from_secs(60);
+const RESOLVE_EVERY: Duration = Duration::from_mins(1);
 
 /// The resolver of one process.
 pub(super) struct Lookups {

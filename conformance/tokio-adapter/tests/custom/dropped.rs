@@ -130,7 +130,7 @@ fn a_drop_gives_up_on_a_silent_peer_and_still_announces_the_leave() {
     let mut config = Config::new("member", "127.0.0.1:0".parse().unwrap());
     config.node.cluster = format!("silent peer of {}", std::process::id());
     // Only the limit of the drop can end the wait in time.
-    config.node.leave_timeout = Duration::from_secs(3600);
+    config.node.leave_timeout = Duration::from_hours(1);
     config.node.acceptable_pause = 60.0;
     let start = gossip_net::tokio::spawn(config.clone());
     let (member, mut events) = runtime.block_on(start).unwrap();

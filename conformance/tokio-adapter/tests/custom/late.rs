@@ -32,7 +32,7 @@ fn config(name: &str, transport: TransportKind) -> Config {
     config.node.cluster = format!("{:?} of {}", thread::current().id(), process::id());
     config.node.compression = Compression::Off;
     // The number of turns decides, and this only ends a test that fails.
-    config.node.leave_timeout = Duration::from_secs(60);
+    config.node.leave_timeout = Duration::from_mins(1);
     config
 }
 

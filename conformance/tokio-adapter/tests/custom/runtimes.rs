@@ -12,7 +12,7 @@ use gossip_net::tokio::Tokio;
 use gossip_net::{Builder, Config, Handle, Placement};
 use service::{Limiter, Limits, Result, Verdict};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The hits from all members count towards one limit.
 async fn check_limit(nodes: &[Handle]) -> Result<()> {

@@ -8,7 +8,7 @@ use gossip_net::{Config, Handle, RequestError};
 use tokio::sync::oneshot;
 
 /// Only a failing test reaches this timeout.
-const LIMIT: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_mins(1);
 
 async fn start(name: &str, seeds: Vec<String>) -> Handle {
     let mut config = Config::new(name, "127.0.0.1:0".parse().unwrap());

@@ -9,7 +9,7 @@ use gossip_net::reactor::{Direction, Reactor};
 use gossip_net::{Config, Handle, MemberFilter, RequestError};
 
 /// Only a failing test reaches this timeout.
-const LIMIT: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_mins(1);
 
 /// Works for longer than a time slice on one item, while `produce` makes the next one ready.
 async fn assert_yields(mut stream: impl Stream + Unpin, mut produce: impl FnMut()) {

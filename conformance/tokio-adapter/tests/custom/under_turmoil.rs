@@ -100,7 +100,7 @@ const END: Duration = Duration::from_secs(70);
 fn run(seed: u64) -> Trace {
     let mut sim = turmoil::Builder::new()
         .rng_seed(seed)
-        .epoch(SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000))
+        .epoch(SystemTime::UNIX_EPOCH + Duration::from_hours(500000))
         .tick_duration(Duration::from_millis(100))
         .simulation_duration(2 * END)
         .build();

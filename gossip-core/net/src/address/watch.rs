@@ -36,7 +36,7 @@ const GUESS_CHECK_PERIOD: Duration = Duration::from_millis(250);
 const ROUTE_TTL: Duration = Duration::from_millis(5);
 
 /// The time between warnings while the address stays lost.
-const WARNING_PERIOD: Duration = Duration::from_secs(60);
+const WARNING_PERIOD: Duration = Duration::from_mins(1);
 
 /// The time that members get to reach a new address before the first warning.
 const TRIAL_WARNING_DELAY: Duration = Duration::from_secs(10);

@@ -24,7 +24,7 @@ impl Durations {
         Duration::from_secs(5),
         Duration::from_secs(10),
         Duration::from_secs(30),
-        Duration::from_secs(60),
+        Duration::from_mins(1),
     ];
 
     /// Records a sample.

@@ -102,7 +102,7 @@ impl Config {
             advertise: None,
             advertise_host: None,
             seeds: Vec::new(),
-            resolve_every: Duration::from_secs(60),
+            resolve_every: Duration::from_mins(1),
             transport: TransportKind::Udp,
             streams: StreamLimits::default(),
             tls: None,

@@ -63,7 +63,7 @@ const CLOCK: ManualClock = ManualClock {
         static ORIGIN: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
         *ORIGIN + ELAPSED.get()
     },
-    wall: || SystemTime::UNIX_EPOCH + Duration::from_secs(1_767_225_600) + ELAPSED.get(),
+    wall: || SystemTime::UNIX_EPOCH + Duration::from_hours(490896) + ELAPSED.get(),
 };
 
 #[derive(Debug)]
@@ -125,7 +125,7 @@ impl Storage for FullDisk {
 fn joining(store: Option<Box<dyn Storage>>) -> (Owner, EventStream, Driver) {
     let mut config = Config::new("a", "10.0.0.1:7946".parse().unwrap());
     config.node.seeds = vec!["10.0.0.2:7946".parse().unwrap()];
-    config.node.interval = Duration::from_secs(60);
+    config.node.interval = Duration::from_mins(1);
     start(
         &config,
         config.bind,

@@ -6,7 +6,7 @@ use core::time::Duration;
 use super::Config;
 use super::setting::{ConfigError, ConfigWarning, Setting};
 
-const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+const YEAR: Duration = Duration::from_hours(365 * 24);
 
 impl Config {
     /// Lists the settings that are valid but outside their recommended range.
@@ -78,7 +78,7 @@ impl Config {
             "interval",
             self.interval,
             Duration::from_millis(10),
-            Duration::from_secs(60),
+            Duration::from_mins(1),
             "10 ms to 60 s",
         )?;
         whole("fanout", self.fanout, 1, 16, "1 to 16")?;
@@ -130,7 +130,7 @@ impl Config {
             "max_clock_skew",
             self.max_clock_skew,
             Duration::from_secs(1),
-            Duration::from_secs(24 * 3600),
+            Duration::from_hours(24),
             "1 s to 1 day",
         )?;
         time(
@@ -143,7 +143,7 @@ impl Config {
         time(
             "gc_grace",
             self.gc_grace,
-            Duration::from_secs(60),
+            Duration::from_mins(1),
             YEAR,
             "1 min to 1 year",
         )?;
@@ -158,7 +158,7 @@ impl Config {
             "leave_timeout",
             self.leave_timeout,
             Duration::ZERO,
-            Duration::from_secs(3600),
+            Duration::from_hours(1),
             "0 s to 1 h",
         )?;
         time(
@@ -172,7 +172,7 @@ impl Config {
             "broadcast_ttl",
             self.broadcast_ttl,
             Duration::from_secs(1),
-            Duration::from_secs(3600),
+            Duration::from_hours(1),
             "1 s to 1 h",
         )
     }

@@ -96,7 +96,7 @@ mod tests {
             |config| config.interval = Duration::from_secs(2),
             |config| config.mode = Mode::Pull,
             |config| config.neighbours = 4,
-            |config| config.remove_after = Duration::from_secs(60),
+            |config| config.remove_after = Duration::from_mins(1),
             |config| config.max_map = 5000,
             |config| config.max_datagram = 600,
             |config| config.max_state = 300,

@@ -3,10 +3,10 @@
 use std::string::ToString;
 
 use super::*;
-use crate::hosting::HostedMembers;
 use crate::base::capability::Capability;
 use crate::base::key_value::{MAX_KEY, MAX_VALUE};
 use crate::base::query_id::{QueryId, Targets};
+use crate::hosting::HostedMembers;
 use crate::wire::datagram::read_query;
 
 fn key(len: usize) -> Key {

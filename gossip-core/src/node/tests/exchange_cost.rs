@@ -340,8 +340,8 @@ fn idle_syn_takes_47_bytes_and_51_after_pruning() {
             node_with(&std::format!("n{port}"), port, |config| {
                 config.seeds = [address(1)].into();
                 config.remove_after = Duration::from_secs(15);
-                config.gc_grace = Duration::from_secs(60);
-                config.forget_after = Duration::from_secs(60);
+                config.gc_grace = Duration::from_mins(1);
+                config.forget_after = Duration::from_mins(1);
             })
         };
         let mut nodes: Vec<Node> = (1..=size).map(started).collect();

@@ -52,7 +52,7 @@ impl Pair {
         let config = config(|config| {
             config.seeds = [address(1)].into();
             config.event_queue = 64;
-            config.gc_grace = Duration::from_secs(60);
+            config.gc_grace = Duration::from_mins(1);
         });
         let identity = Identity::new(name, address(port + 1)).unwrap();
         let wall = WALL.saturating_add(self.now - Instant::ORIGIN);

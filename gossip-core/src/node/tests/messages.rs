@@ -386,7 +386,7 @@ fn query(id: u64) -> Command {
         targets: Targets::All,
         name: topic(),
         payload: Value::default(),
-        timeout: Duration::from_secs(60),
+        timeout: Duration::from_mins(1),
     }
 }
 

@@ -1,8 +1,8 @@
 //! Padding for segmentation offload.
 
 use super::*;
-use crate::hosting::HostedLifecycle;
 use crate::base::capability::FLOWS_BIT;
+use crate::hosting::HostedLifecycle;
 use crate::model::member_log::attribute::CAPABILITIES;
 use crate::wire::datagram::{Datagram, DecodeError, SENDER_BYTES};
 use crate::wire::dissect::Dissection;

@@ -20,7 +20,7 @@ use crate::base::time::{Instant, UnixTime, part};
 pub(super) const MAX_CLOCK_SAMPLES: usize = 9;
 
 /// How long a sample is kept. A monotonic clock drifts by less than a second in that time.
-const CLOCK_SAMPLE_TTL: Duration = Duration::from_secs(600);
+const CLOCK_SAMPLE_TTL: Duration = Duration::from_mins(10);
 
 /// The maximum expected delay of a datagram.
 pub(super) const MAX_NETWORK_DELAY: Duration = Duration::from_secs(2);
@@ -319,7 +319,7 @@ mod tests {
     use super::*;
 
     const WALL: u64 = 1_800_000_000_000;
-    const SKEW: Duration = Duration::from_secs(60);
+    const SKEW: Duration = Duration::from_mins(1);
 
     fn wall(ahead: i64) -> UnixTime {
         UnixTime::from_millis(WALL.saturating_add_signed(ahead))

@@ -27,7 +27,7 @@ const MAX_RETAINED_MESSAGES: usize = 2 * MAX_UNPOLLED_MESSAGES;
 
 /// A session is forgotten after this long without traffic. It is well above the time for which a
 /// sender relies on a session, plus the longest timeout of a message.
-const SESSION_IDLE_TIMEOUT: core::time::Duration = core::time::Duration::from_secs(180);
+const SESSION_IDLE_TIMEOUT: core::time::Duration = core::time::Duration::from_mins(3);
 
 /// The sessions, at most one per member, and the messages that wait for the application.
 #[derive(Debug, Default)]

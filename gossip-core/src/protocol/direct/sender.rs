@@ -32,7 +32,7 @@ const MAX_MESSAGE_BURST: usize = 32;
 const MESSAGE_BURST_PERIOD: Duration = Duration::from_millis(1);
 
 /// The maximum timeout of an acknowledged message.
-const MAX_MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
+const MAX_MESSAGE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How long a best-effort message waits for a session and its turn before it is dropped.
 const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -79,7 +79,7 @@ fn writes_survive_a_restart() {
         put(&mut node, &restart.to_string(), "there");
         let number = store.append(node.poll_store().unwrap());
         if restart % 2 == 0 {
-            assert_eq!(store.wait(number, Duration::from_secs(60)), Ok(()));
+            assert_eq!(store.wait(number, Duration::from_mins(1)), Ok(()));
         }
     }
 }
@@ -127,7 +127,7 @@ fn only_opening_creates_missing_directories() {
 #[test]
 fn a_node_is_polled_for_changes_once_per_write_interval_unless_forced() {
     let folder = tempfile::tempdir().unwrap();
-    let pace = Duration::from_secs(3600);
+    let pace = Duration::from_hours(1);
     let mut store = Store::open(folder.path().join("a.redb"), pace).unwrap();
     let mut node = node(&mut store, "a").unwrap();
     put(&mut node, "key", "first");
@@ -136,7 +136,7 @@ fn a_node_is_polled_for_changes_once_per_write_interval_unless_forced() {
     assert!(store.follow(&mut node).is_some_and(|wait| wait <= pace));
     assert_eq!(store.latest(), 1);
     let number = store.catch_up(&mut node);
-    assert_eq!(store.wait(number, Duration::from_secs(60)), Ok(()));
+    assert_eq!(store.wait(number, Duration::from_mins(1)), Ok(()));
     let late = store.wait(number + 1, Duration::from_millis(10));
     assert_eq!(late, Err(NotStored::Late(None)));
     put(&mut node, "key", "third");
@@ -163,7 +163,7 @@ fn opening_compacts_to_four_times_the_live_size() {
             }
         }
         let number = store.catch_up(&mut node);
-        store.wait(number, Duration::from_secs(60)).unwrap();
+        store.wait(number, Duration::from_mins(1)).unwrap();
     }
     drop(store);
     let length = || std::fs::metadata(&path).unwrap().len();
@@ -191,10 +191,7 @@ fn fail(store: &Store, node: &mut Node) -> String {
         if let Some(why) = store.failure() {
             return why;
         }
-        assert!(
-            begun.elapsed() < Duration::from_secs(60),
-            "no commit failed"
-        );
+        assert!(begun.elapsed() < Duration::from_mins(1), "no commit failed");
         thread::yield_now();
     }
 }
@@ -208,7 +205,7 @@ fn a_removed_or_replaced_file_is_not_recreated() {
     let mut node = node(&mut store, "a").unwrap();
     put(&mut node, "before", "x");
     let number = store.catch_up(&mut node);
-    store.wait(number, Duration::from_secs(60)).unwrap();
+    store.wait(number, Duration::from_mins(1)).unwrap();
     std::fs::remove_file(&path).unwrap();
     let why = fail(&store, &mut node);
     assert!(why.contains("removed or replaced"), "{why}");
@@ -227,7 +224,7 @@ fn a_failed_last_checkpoint_is_reported_and_leaves_the_journal_open() {
     let mut node = node(&mut store, "a").unwrap();
     put(&mut node, "key", "value");
     let number = store.catch_up(&mut node);
-    store.wait(number, Duration::from_secs(60)).unwrap();
+    store.wait(number, Duration::from_mins(1)).unwrap();
     std::fs::rename(&path, &moved).unwrap();
     // A loop of links is an error that needs no broken disk.
     std::os::unix::fs::symlink(&path, &path).unwrap();
@@ -251,7 +248,7 @@ fn closing_reports_a_removed_file_although_every_batch_was_acknowledged() {
     let mut store = Store::open(&path, Duration::ZERO).unwrap();
     let mut node = node(&mut store, "a").unwrap();
     let number = store.catch_up(&mut node);
-    store.wait(number, Duration::from_secs(60)).unwrap();
+    store.wait(number, Duration::from_mins(1)).unwrap();
     std::fs::remove_file(&path).unwrap();
     assert_eq!(store.close(), Err(CloseError::Removed));
     assert_eq!(store.close(), Err(CloseError::Removed));

@@ -7,7 +7,7 @@ use std::time::Duration;
 /// The singular, the plural and the length of each unit, longest first.
 const UNITS: [(&str, &str, Duration); 9] = [
     // 365.25 days and 30.44 days, as in the parser.
-    ("year", "years", Duration::from_secs(31_557_600)),
+    ("year", "years", Duration::from_hours(8766)),
     ("month", "months", Duration::from_secs(2_630_016)),
     ("day", "days", Duration::from_hours(24)),
     ("h", "h", Duration::from_hours(1)),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// The protocol's limit, after which members forget a query.
-pub(crate) const MAX_QUERY_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const MAX_QUERY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A warning if the timeout exceeds the limit. It is no error, because the query still runs.
 pub(crate) fn warning(timeout: Duration) -> Option<&'static str> {

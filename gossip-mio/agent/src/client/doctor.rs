@@ -13,7 +13,7 @@ use crate::output::report::Tone;
 
 /// The timeout of the `gossip doctor` request. It is long because the agent waits for the members
 /// to converge.
-const DOCTOR_TIMEOUT: Duration = Duration::from_secs(60);
+const DOCTOR_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Check the cluster against production recommendations
 ///

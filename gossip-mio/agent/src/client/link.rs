@@ -26,7 +26,7 @@ use crate::platform::{ControlStream, control};
 use crate::server::socket;
 
 /// The minimum timeout of a bulk write. The agent waits up to a minute for its disk.
-const MIN_BULK_TIMEOUT: Duration = Duration::from_secs(120);
+const MIN_BULK_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The pause before a request is repeated for an agent that has not synced.
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -17,7 +17,7 @@ use crate::output::table::Cell;
 use crate::services::silence::{SilenceCause, UNREACHABLE_SITE_REMEDY};
 
 /// The timeout of the connectivity test request. The test is slow if many members do not answer.
-const REACH_TIMEOUT: Duration = Duration::from_secs(600);
+const REACH_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Test connectivity between all members
 ///

@@ -22,7 +22,7 @@ const HAND_OVER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The default and the maximum duration of a replication wait, which occupies a connection.
 const DEFAULT_REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
-pub(crate) const MAX_REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const MAX_REPLICATION_TIMEOUT: Duration = Duration::from_mins(1);
 
 impl Control {
     /// Makes the agent leave. With `forget`, it removes its store after a complete hand-over. With

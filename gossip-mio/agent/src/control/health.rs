@@ -385,7 +385,7 @@ mod tests {
 
     #[test]
     fn missing_members_and_divergence_fail_the_check_only_if_limits_are_given() {
-        let minute = Duration::from_secs(60);
+        let minute = Duration::from_mins(1);
         let seen = ReadinessInputs {
             standing: Standing::Up,
             readiness: Readiness::Ready,

@@ -38,7 +38,7 @@ const DEFAULT_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a response waits for an import or a prefix deletion to reach the disk.
-pub(super) const BULK_FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const BULK_FLUSH_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How long after a query's timeout its stream waits for the final event.
 const QUERY_GRACE: Duration = Duration::from_secs(3);

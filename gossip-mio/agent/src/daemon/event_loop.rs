@@ -32,7 +32,7 @@ pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A send failure is logged only after this long without one.
-const SEND_FAILURE_QUIET_PERIOD: Duration = Duration::from_secs(60);
+const SEND_FAILURE_QUIET_PERIOD: Duration = Duration::from_mins(1);
 
 /// Counts map conflicts since the last periodic check, to rate-limit their log lines. A healed
 /// partition can cause thousands.

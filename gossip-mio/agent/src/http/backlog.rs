@@ -290,7 +290,7 @@ mod tests {
 
     #[test]
     fn a_new_line_waits_for_a_reader_within_its_grace_period() {
-        let backlog = backlog(3, Duration::from_secs(600));
+        let backlog = backlog(3, Duration::from_mins(10));
         let first = line(&backlog, "a");
         std::thread::scope(|scope| {
             let second = scope.spawn(|| line(&backlog, "b"));

@@ -15,7 +15,7 @@ use crate::platform::system::await_input;
 
 /// How long a connection may be idle between requests. It exceeds the 90 s of Go's client, so that
 /// the client closes first, and the default scrape interval of Prometheus.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// How long input is discarded before closing, so that the client gets the response instead of a
 /// connection reset.

@@ -33,7 +33,7 @@ const OUT_OF_DESCRIPTORS: &str = "the agent is out of file descriptors: raise it
 const OUT_OF_THREADS: &str =
     "the agent cannot start a thread for a client: raise its limit on tasks or memory";
 
-const THREAD_WARNING_INTERVAL: Duration = Duration::from_secs(60);
+const THREAD_WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 /// How long the accepting thread waits for a client that it has to refuse itself.
 const INLINE_REFUSAL_TIMEOUT: Duration = Duration::from_millis(100);

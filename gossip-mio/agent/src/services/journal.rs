@@ -428,7 +428,7 @@ mod tests {
     fn reader(journal: &Arc<Journal>, kinds: &[&str]) -> mpsc::Receiver<Next> {
         let (copy, (sender, receiver)) = (Arc::clone(journal), mpsc::channel());
         let (others, mut stream) = (waiting_readers(journal), stream_of(kinds));
-        thread::spawn(move || sender.send(copy.next_for(&mut stream, Duration::from_secs(3600))));
+        thread::spawn(move || sender.send(copy.next_for(&mut stream, Duration::from_hours(1))));
         while waiting_readers(journal) == others {
             thread::yield_now();
         }
@@ -475,7 +475,7 @@ mod tests {
             let journal = Arc::new(journal(0));
             let (copy, (sender, receiver)) = (Arc::clone(&journal), mpsc::channel());
             thread::spawn(move || {
-                copy.pause(0, Duration::from_secs(3600));
+                copy.pause(0, Duration::from_hours(1));
                 sender.send(copy.latest())
             });
             for _ in 0..events {

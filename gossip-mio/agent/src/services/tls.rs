@@ -9,10 +9,10 @@ use gossip_mio::{TlsCause, TlsError, TlsFailure, TlsStatus};
 use crate::output::report::{Line, Tone};
 
 /// The minimum time between two log lines about failures with the same cause and direction.
-const MIN_FAILURE_GAP: Duration = Duration::from_secs(60);
+const MIN_FAILURE_GAP: Duration = Duration::from_mins(1);
 
 /// How long a failure counts as current. A peer that still fails is retried well within this time.
-const FAILURE_TTL: Duration = Duration::from_secs(120);
+const FAILURE_TTL: Duration = Duration::from_mins(2);
 
 /// The time from `earlier` to `later`, or zero.
 pub(crate) fn between(earlier: UnixTime, later: UnixTime) -> Duration {

@@ -29,7 +29,7 @@ const DEFAULT_EVENT_TIMEOUT: Duration = Duration::from_secs(10);
 const DEFAULT_QUERY_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The longest timeout of an event rule.
-const MAX_EVENT_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+const MAX_EVENT_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// A program, and the events or queries that trigger it.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 pub(crate) use crate::harness::control::{Control, exchange};
 pub(crate) use crate::harness::{Agent, eventually};
 
-pub(crate) const LIMIT: Duration = Duration::from_secs(60);
+pub(crate) const LIMIT: Duration = Duration::from_mins(1);
 
 /// A command for `program` that runs in `dir` and inherits no `GOSSIP_*` variable.
 pub(crate) fn command(program: &Path, dir: &Path) -> Command {

@@ -32,10 +32,10 @@ const BULK_KEYS: usize = 200;
 /// The size of the member state of `b` in a store of format 3. It far exceeds that of `a`.
 const PEER_STATE_BYTES: usize = 5000;
 
-const TTL: Duration = Duration::from_secs(3600);
+const TTL: Duration = Duration::from_hours(1);
 
 /// Well above the default `max_clock_skew`.
-const MARGIN: Duration = Duration::from_secs(600);
+const MARGIN: Duration = Duration::from_mins(10);
 
 /// How the agent that wrote a directory ended.
 #[derive(Clone, Copy)]

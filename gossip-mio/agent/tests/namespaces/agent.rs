@@ -8,7 +8,7 @@ use serde_json::Value;
 pub(crate) use crate::harness::{Agent, GOSSIP, until, until_within};
 use crate::network::Host;
 
-pub(crate) const LIMIT: Duration = Duration::from_secs(60);
+pub(crate) const LIMIT: Duration = Duration::from_mins(1);
 
 /// The number of keys that `write_map` writes. Together they need several datagrams.
 const KEYS: usize = 20;

@@ -24,7 +24,7 @@ const HASH: &str = "metrics --prometheus";
 const HASH_METRIC: &str = "gossip_map_hash";
 
 /// Only a failing test reaches this. A released agent is built without optimisation.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(240);
+const TRANSFER_TIMEOUT: Duration = Duration::from_mins(4);
 
 /// The map starts with 40 MiB.
 const KEYS: usize = 40;

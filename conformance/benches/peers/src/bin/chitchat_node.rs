@@ -23,7 +23,7 @@ fn main() -> Result<()> {
         listen_addr: address,
         seed_nodes: vec![seed.clone()],
         failure_detector_config: Default::default(),
-        marked_for_deletion_grace_period: Duration::from_secs(15 * 60),
+        marked_for_deletion_grace_period: Duration::from_mins(15),
         catchup_callback: None,
         extra_liveness_predicate: None,
         protocol_version: ProtocolVersion::V1,

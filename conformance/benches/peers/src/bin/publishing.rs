@@ -24,7 +24,7 @@ use tokio::runtime::{Builder, Runtime};
 
 const KEY: &str = "status";
 const SECOND: Duration = Duration::from_secs(1);
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_PERIOD: Duration = Duration::from_millis(1);
 /// The seconds of writes before the measurement, and those whose lag is measured after it.
 const LEAD_SECONDS: u32 = 5;
@@ -184,7 +184,7 @@ impl Chitchat {
             listen_addr: address,
             seed_nodes,
             failure_detector_config: Default::default(),
-            marked_for_deletion_grace_period: Duration::from_secs(15 * 60),
+            marked_for_deletion_grace_period: Duration::from_mins(15),
             catchup_callback: None,
             extra_liveness_predicate: None,
             protocol_version: ProtocolVersion::V1,

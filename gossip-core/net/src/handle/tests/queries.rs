@@ -52,7 +52,7 @@ impl Pair {
     }
 
     fn ask(&mut self, topic: &str) -> Answers {
-        let timeout = Duration::from_secs(60);
+        let timeout = Duration::from_mins(1);
         let answers = handle(&self.client).query(Targets::All, topic, vec![], timeout);
         self.run(Duration::from_millis(200));
         answers.unwrap()

@@ -54,7 +54,7 @@ fn put_expiring(host: &Host, name: &str, ttl: Duration) {
 #[test]
 fn a_map_read_completes_while_another_is_in_progress() {
     let (host, _driver) = bootstrapped(CLOCK);
-    put_expiring(&host, "k", Duration::from_secs(60));
+    put_expiring(&host, "k", Duration::from_mins(1));
     let (sender, receiver) = channel();
     thread::scope(|scope| {
         host.read_map(|_| {

@@ -34,7 +34,7 @@ const MAX_UNREAD_QUERIES: usize = 4096;
 const MAX_WITHDRAWN_TOPICS: usize = 1024;
 
 /// How long each is. Callers normally stop using it within a round trip.
-const WITHDRAWAL_TIME: Duration = Duration::from_secs(60);
+const WITHDRAWAL_TIME: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Router {

@@ -5,7 +5,7 @@ use gossip_core::{Command, UnixTime};
 
 use super::*;
 
-const LIMIT: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_mins(1);
 
 /// Blocks every lookup of `slow…` while a test holds it.
 static SLOW: Mutex<()> = Mutex::new(());

@@ -17,7 +17,7 @@ use super::frame::{Frame, Preamble, address_to_bytes};
 use super::pool::Pool;
 
 /// How often tickets change. A ticket is valid in the period of its issue and in the next.
-const TICKET_PERIOD: Duration = Duration::from_secs(300);
+const TICKET_PERIOD: Duration = Duration::from_mins(5);
 
 impl Pool {
     /// Consumes bytes read from a connection, and passes each datagram with its source address to

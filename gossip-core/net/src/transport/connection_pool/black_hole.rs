@@ -16,7 +16,7 @@ use super::pool::Pool;
 const SMALL_SEGMENT_BYTES: u32 = 500;
 
 /// How long new connections to a peer use small segments (RFC 4821, 7.3).
-const SMALL_SEGMENT_PERIOD: Duration = Duration::from_secs(600);
+const SMALL_SEGMENT_PERIOD: Duration = Duration::from_mins(10);
 
 impl Pool {
     /// The maximum segment size to set before an [`Action::Connect`](super::Action::Connect), which

@@ -18,7 +18,7 @@ use crate::transport::stream_statistics::StreamStatistics;
 /// The maximum number of addresses that a pool keeps a record of.
 const MAX_STREAM_PEERS: usize = 16_384;
 /// How long an unused record is kept.
-pub(super) const PEER_RETENTION: Duration = Duration::from_secs(600);
+pub(super) const PEER_RETENTION: Duration = Duration::from_mins(10);
 /// The minimum time between two scans of a full peer table.
 const PURGE_SPACING: Duration = Duration::from_millis(100);
 

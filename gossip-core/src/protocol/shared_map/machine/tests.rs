@@ -390,7 +390,7 @@ fn a_slightly_stale_peer_gets_batches_instead_of_a_delta() {
 #[test]
 fn a_future_batch_is_reported_and_advances_no_clock() {
     let (mut a, mut b) = pair(|_| ());
-    let ahead = b.context.env.config.max_clock_skew + Duration::from_secs(60);
+    let ahead = b.context.env.config.max_clock_skew + Duration::from_mins(1);
     let wall = WALL.saturating_add(ahead);
     a.context.env.clock =
         WallClock::new(Instant::ORIGIN, wall, a.context.env.config.max_clock_skew);
@@ -606,7 +606,7 @@ fn counter_requests_are_rate_limited() {
 fn the_empty_log_of_a_departed_node_is_pruned() {
     let (mut a, mut b) = pair(|config| {
         config.max_tombstones = 0;
-        config.gc_grace = Duration::from_secs(60);
+        config.gc_grace = Duration::from_mins(1);
     });
     b.put("k", "v");
     b.map

@@ -13,7 +13,7 @@ use crate::model::membership::{MemberState, Record};
 const MIN_GRACE_INTERVALS: u32 = 60;
 
 /// The longest grace period. A member that has been away for longer may never return.
-const MAX_GRACE: Duration = Duration::from_secs(3600);
+const MAX_GRACE: Duration = Duration::from_hours(1);
 
 /// The time that a member may take to catch up after its return.
 const RETURN_INTERVALS: u32 = 300;

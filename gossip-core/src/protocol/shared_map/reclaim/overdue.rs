@@ -13,7 +13,7 @@ use crate::protocol::clock_skew::ClockSkew;
 const CONFIRMED_INTERVALS: u32 = 60;
 
 /// How long the clock of a node without peers must stay beyond a time. Nothing else checks it.
-pub(super) const UNCONFIRMED_WAIT: Duration = Duration::from_secs(20 * 60);
+pub(super) const UNCONFIRMED_WAIT: Duration = Duration::from_mins(20);
 
 /// Checks one candidate time after another.
 #[derive(Debug, Default)]

@@ -24,7 +24,7 @@ const MEMBER_POLL_BACKOFF_FACTOR: u32 = 60;
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
 /// How far into the past the dashboard requests events when it starts.
-const INITIAL_EVENT_HISTORY: Duration = Duration::from_secs(3600);
+const INITIAL_EVENT_HISTORY: Duration = Duration::from_hours(1);
 
 /// An input to the dashboard.
 pub(super) enum Input {

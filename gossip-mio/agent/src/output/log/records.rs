@@ -119,7 +119,7 @@ mod tests {
                 log_limited!(warn, logger, now, "test", "hidden" as reported);
                 log_limited!(warn, logger, now, "test", "shown");
             }
-            logger.flush(now + Duration::from_secs(60));
+            logger.flush(now + Duration::from_mins(1));
         });
         let lines = lines.0.lock().unwrap();
         assert!(lines.iter().all(|line| line.contains("shown")), "{lines:?}");

@@ -44,7 +44,7 @@ pub(crate) fn enable_keepalive(stream: &TcpStream) {
     let _ = sockopt::set_socket_keepalive(stream, true);
     #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
     {
-        let _ = sockopt::set_tcp_keepidle(stream, Duration::from_secs(60));
+        let _ = sockopt::set_tcp_keepidle(stream, Duration::from_mins(1));
         let _ = sockopt::set_tcp_keepintvl(stream, Duration::from_secs(15));
         let _ = sockopt::set_tcp_keepcnt(stream, 4);
     }

@@ -28,7 +28,7 @@ pub(crate) fn shell_quote(path: &str) -> String {
 /// Windows sends ten probes.
 pub(crate) fn enable_keepalive(stream: &TcpStream) {
     let keepalive = TcpKeepalive::new()
-        .with_time(Duration::from_secs(60))
+        .with_time(Duration::from_mins(1))
         .with_interval(Duration::from_secs(6));
     // Keepalive is best effort.
     let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);

@@ -19,7 +19,7 @@ const ROLES: [&str; 2] = ["web", "db"];
 const SAMPLE_PERIOD: Duration = Duration::from_millis(250);
 /// Longer than detection and the gap between two losses together.
 const STEP_TIME: Duration = Duration::from_secs(40);
-const REMOVE_AFTER: Duration = Duration::from_secs(600);
+const REMOVE_AFTER: Duration = Duration::from_mins(10);
 const STEPS: usize = 6;
 
 type Set = BTreeSet<usize>;

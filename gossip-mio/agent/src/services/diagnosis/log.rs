@@ -14,7 +14,7 @@ use crate::output::report::{Line, Tone};
 
 /// The minimum time between two log lines about datagrams rejected for the same reason, or about an
 /// unreachable advertised address.
-const MIN_GAP: Duration = Duration::from_secs(60);
+const MIN_GAP: Duration = Duration::from_mins(1);
 
 /// The number of gossip intervals that a seed has to answer before it is logged as silent.
 const GRACE_INTERVALS: u32 = 2;

@@ -7,9 +7,9 @@ use gossip_mio::Handle;
 use gossip_mio::gossip_core::Node;
 
 /// The same as the window of the alert `GossipFlapping`.
-const INCIDENT_WINDOW: Duration = Duration::from_secs(3600);
+const INCIDENT_WINDOW: Duration = Duration::from_hours(1);
 
-const COUNTER_SAMPLE_PERIOD: Duration = Duration::from_secs(60);
+const COUNTER_SAMPLE_PERIOD: Duration = Duration::from_mins(1);
 
 /// Recoveries within this time of the first are one incident, such as a partition that heals.
 const RECOVERY_SPREAD: Duration = Duration::from_secs(15);

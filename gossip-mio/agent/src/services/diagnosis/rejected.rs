@@ -6,7 +6,7 @@ use std::time::Duration;
 use gossip_mio::gossip_core::{Node, RejectReason, Rejection, Status};
 
 /// A sender is reported for this long after its last rejected datagram.
-const REJECTION_WINDOW: Duration = Duration::from_secs(600);
+const REJECTION_WINDOW: Duration = Duration::from_mins(10);
 
 /// A sender that has become a member is no longer reported after this many gossip intervals without
 /// a rejected datagram.

@@ -7,7 +7,7 @@ use super::{Handlers, LaneState, warn};
 use crate::settings::rule::Rule;
 
 /// How long a failure is reported if nothing retries it. The rule's next event may never come.
-const FAILURE_TTL: Duration = Duration::from_secs(10 * 60);
+const FAILURE_TTL: Duration = Duration::from_mins(10);
 
 /// A rule whose last run failed, or that cannot run.
 #[derive(Clone, Debug)]

@@ -23,7 +23,7 @@ const MEMBER_READ_PAUSE: Duration = Duration::from_millis(100);
 
 /// The bounds of the delay before a failed run is repeated.
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
+const MAX_RETRY_DELAY: Duration = Duration::from_mins(1);
 
 /// A state as JSON, `Timeout` if there is no new one, or `Disconnected` once the node has stopped.
 type Polled = Result<String, RecvTimeoutError>;
