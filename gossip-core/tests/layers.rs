@@ -474,6 +474,7 @@ fn the_connection_pool_is_sans_io_and_follows_the_rules_of_the_core() {
                     "cmp" | "collections" | "error" | "fmt" | "iter" | "mem",
                     ..,
                 ] => true,
+                ["crate", .., "StreamLimits" | "StreamStatistics"] => true,
                 ["std" | "crate", ..] => false,
                 _ => true,
             };

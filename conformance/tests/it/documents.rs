@@ -292,7 +292,7 @@ fn every_shell_block_can_be_pasted_into_bash_and_zsh() {
 #[test]
 fn every_file_in_the_architecture_page_exists() {
     let page = read(&root().join("ARCHITECTURE.md"));
-    let directories = [root(), root().join("gossip-core/src")];
+    let directories = ["", "gossip-core/src", "gossip-core/net/src"].map(|it| root().join(it));
     let spans = prose(&page).flat_map(code_spans);
     let names: Vec<&str> = spans.filter(|span| span.ends_with(".rs")).collect();
     assert!(names.len() > 20, "only {names:?} were found");

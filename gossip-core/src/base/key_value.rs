@@ -19,7 +19,11 @@ pub const MAX_VALUE: usize = 1024;
 
 /// The start of the attributes by which a host offers topics. The value is its weight.
 #[cfg(feature = "store")]
-pub(crate) const OFFER_PREFIX: &str = "gossip/serves/";
+#[cfg_attr(
+    not(feature = "unstable-hosting"),
+    allow(unreachable_pub, reason = "exported by `hosting`")
+)]
+pub const OFFER_PREFIX: &str = "gossip/serves/";
 
 /// The maximum length of a map key in bytes.
 pub const MAX_MAP_KEY: usize = 512;

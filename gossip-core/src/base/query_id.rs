@@ -15,7 +15,11 @@ pub const MAX_QUERIES: usize = 256;
 
 /// The maximum [`timeout`](crate::Command::Query::timeout). Longer ones are clamped to it.
 #[cfg(feature = "queries")]
-pub(crate) const MAX_QUERY_TIMEOUT: core::time::Duration = core::time::Duration::from_mins(1);
+#[cfg_attr(
+    not(feature = "unstable-hosting"),
+    allow(unreachable_pub, reason = "exported by `hosting`")
+)]
+pub const MAX_QUERY_TIMEOUT: core::time::Duration = core::time::Duration::from_mins(1);
 
 /// An id that the application assigns to a query, to match its events. It must be unique among the
 /// node's open queries.

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use gossip_core::{Command, CommandError, Key, Metrics, Node};
+
 use super::Handle;
 use crate::host::waiters::Interest;
 use crate::host::waits::Waiter;
 use crate::metrics::exposition;
-use crate::{
-    Command, CommandError, Durations, Faults, Key, Metrics, Node, Subscription, TransportStats,
-};
+use crate::{Durations, Faults, Subscription, TransportStats};
 
 /// # Monitoring
 ///

@@ -3,11 +3,12 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use gossip_core::{Command, JsonError, Key, NodeId, Value};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Handle;
-use crate::{Command, JsonError, Key, NodeId, RequestError, SendError, Server, Value, WriteError};
+use crate::{RequestError, SendError, Server, WriteError};
 
 fn encode<T: Serialize + ?Sized>(document: &T) -> Result<Value, SendError> {
     Value::from_json(document).map_err(|error| SendError::Encode(error.to_string()))

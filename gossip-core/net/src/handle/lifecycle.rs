@@ -4,11 +4,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use gossip_core::{Command, CommandError, HandOver, Name, Node, NodeId, Readiness};
+
 use super::Handle;
-use crate::{
-    Command, CommandError, HandOver, LeaveError, Name, Node, NodeId, NotReady, Readiness,
-    SpawnError,
-};
+use crate::{LeaveError, NotReady, SpawnError};
 
 /// # Joining
 ///

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use gossip_core::{AtomicBatch, Command, CommandError, Key};
+
 use super::Handle;
 use crate::host::gate::Need;
-use crate::{AtomicBatch, Command, CommandError, Key, MapView, NotReplicated};
+use crate::{MapView, NotReplicated};
 
 /// # The shared map
 ///

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use gossip_core::Coordinate;
+use gossip_core::placement::Ring;
+use gossip_core::{
+    Admission, Command, CommandError, Coordinate, Key, MemberSnapshot, NodeId, Value,
+};
 
 use super::Handle;
 use crate::host::member_views::Selection;
 use crate::host::waiters::Interest;
 use crate::host::waits::Waiter;
-use crate::{
-    Admission, Command, CommandError, Key, MemberFilter, MemberSnapshot, MemberWatch, NoAgreement,
-    NodeId, Placement, Ring, RingWatch, StateView, Value, WriteError,
-};
+use crate::{MemberFilter, MemberWatch, NoAgreement, Placement, RingWatch, StateView, WriteError};
 
 /// # Members and attributes
 impl Handle {

@@ -4,17 +4,14 @@ use std::pin::pin;
 use std::time::Duration;
 
 use gossip_core::hosting::{HostedRequests, MAX_QUERY_TIMEOUT, parse_topic};
-use gossip_core::{AnswerToken, QueryId};
+use gossip_core::{AnswerToken, Command, Key, KeyError, NodeId, QueryId, Targets, Value};
 
 use super::Handle;
 use crate::host::requests::reply::encode_value;
 use crate::host::requests::table::HeldQuery;
 use crate::host::waiters::Interest;
 use crate::host::waits::{Waiter, yield_on_error};
-use crate::{
-    Answers, Command, Key, KeyError, Messages, NodeId, Queries, RequestError, SendError,
-    Subscription, Targets, Value, WriteError,
-};
+use crate::{Answers, Messages, Queries, RequestError, SendError, Subscription, WriteError};
 
 /// # Requests and messages
 ///

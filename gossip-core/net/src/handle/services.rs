@@ -3,8 +3,10 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use gossip_core::Value;
+
 use super::Handle;
-use crate::{RequestError, Server, Value, WriteError};
+use crate::{RequestError, Server, WriteError};
 
 /// # Services
 ///

@@ -141,5 +141,5 @@ pub use watch::change_queue::{Conflict, DroppedValue, MapChange, ValueChange};
 #[cfg(feature = "map")]
 pub(crate) use watch::section_watches::SectionWatches;
 #[cfg(feature = "unstable-hosting")]
-pub(crate) use watch::watch_set::MAX_CHANGED_KEYS;
+pub use watch::watch_set::MAX_CHANGED_KEYS;
 pub use write::{CausalContext, ContextDots, Replaces, Write};

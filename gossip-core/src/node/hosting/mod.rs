@@ -15,14 +15,15 @@ mod messages;
 mod requests;
 mod setup;
 
-use core::time::Duration;
-
-use crate::base::key_value::{self, Key, KeyError};
+use crate::base::key_value::{Key, KeyError};
 
 pub use super::events::Events as EventQueue;
 pub use super::leaving_at_once::Patience;
 pub use super::members_revision::MembersRevision;
 pub use crate::api::seed::split_host_port;
+pub use crate::base::key_value::OFFER_PREFIX;
+pub use crate::base::query_id::MAX_QUERY_TIMEOUT;
+pub use crate::model::replica::MAX_CHANGED_KEYS;
 pub use crate::protocol::query::NoAnswer;
 pub use effect::Effect;
 pub use events::HostedEvents;
@@ -32,15 +33,6 @@ pub use members::{HostedMembers, state_watch_id};
 pub use messages::HostedMessages;
 pub use requests::HostedRequests;
 pub use setup::NodeSetup;
-
-/// The number of changed keys beyond which a prefix watch overflows.
-pub const MAX_CHANGED_KEYS: usize = crate::model::replica::MAX_CHANGED_KEYS;
-
-/// The longest time for which a query or a request stays open.
-pub const MAX_QUERY_TIMEOUT: Duration = crate::base::query_id::MAX_QUERY_TIMEOUT;
-
-/// The start of the attributes by which a member offers its topics.
-pub const OFFER_PREFIX: &str = key_value::OFFER_PREFIX;
 
 /// Parses a topic, which is a key of at most [`MAX_KEY`](crate::MAX_KEY) bytes.
 ///

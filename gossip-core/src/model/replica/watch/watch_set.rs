@@ -17,7 +17,11 @@ use super::prefix_index::PrefixIndex;
 use crate::base::key_value::Key;
 
 /// The maximum number of changed keys per watch. Beyond it, the watcher reads its prefix again.
-pub(crate) const MAX_CHANGED_KEYS: usize = 4096;
+#[cfg_attr(
+    not(feature = "unstable-hosting"),
+    allow(unreachable_pub, reason = "exported by `hosting`")
+)]
+pub const MAX_CHANGED_KEYS: usize = 4096;
 
 /// A bounded set of keys.
 #[derive(Clone, Debug, Default)]
