@@ -23,6 +23,9 @@ const IMPORT_BYPASS_INTERVALS: u32 = 16;
 
 /// The intervals after which an importer that has resigned tries again.
 const RESIGNED_INTERVALS: u32 = 300;
+/// How much further behind an importer that has resigned may fall. It has paused the remote pushes,
+/// so it lags by up to two rounds even beside a fast successor.
+const TOLERATED_GROWTH_INTERVALS: u32 = 4;
 /// The pause after a resignation that has not helped, starting from one period of bypasses.
 const RESIGNATION_BACKOFF: Backoff = Backoff {
     attempts_per_doubling: 1,
@@ -104,7 +107,7 @@ impl Imports {
     pub(crate) fn on_own_lag(&mut self, env: &Env, lag: Duration) {
         self.lag_at_resignation = self.lag_at_resignation.min(lag);
         let growth = lag.saturating_sub(self.lag_at_resignation);
-        if self.has_resigned(env.now) && growth > env.link_intervals(NOTICE_INTERVALS) {
+        if self.has_resigned(env.now) && growth > env.link_intervals(TOLERATED_GROWTH_INTERVALS) {
             let period = env.link_intervals(IMPORT_BYPASS_INTERVALS);
             let pause = RESIGNATION_BACKOFF.delay(period, self.withdrawals);
             self.resigned_until = Instant::ORIGIN;
