@@ -19,6 +19,10 @@ mod rows;
 mod table;
 mod trial;
 mod variant;
+// A dependency on the simulator's package would make every benchmark compile all of it.
+#[allow(dead_code, unreachable_pub, reason = "shared with the simulator")]
+#[path = "../../../src/pipe.rs"]
+mod pipe;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -26,7 +30,7 @@ use std::thread;
 use std::time::Instant;
 
 use clap::{Parser, value_parser};
-use gossip_bench::{Outcome, pipe, process};
+use gossip_bench::{Outcome, process};
 
 use crate::programs::{Programs, Scope};
 use crate::rows::{LINES, Line, Row, Series};

@@ -8,6 +8,10 @@
 mod cluster;
 mod nodes;
 mod phases;
+// A dependency on the simulator's package would make every benchmark compile all of it.
+#[allow(dead_code, unreachable_pub, reason = "shared with the simulator")]
+#[path = "../../../src/pipe.rs"]
+mod pipe;
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -16,7 +20,7 @@ use std::time::Duration;
 use std::{env, fs, thread};
 
 use clap::{Parser, ValueEnum, value_parser};
-use gossip_bench::{Outcome, pipe, process};
+use gossip_bench::{Outcome, process};
 
 use crate::cluster::Cluster;
 use crate::phases::{Figures, Phase, SETTLING_TIME};

@@ -2,9 +2,6 @@
 
 pub mod launcher;
 pub mod namespace;
-// A dependency on the simulator's package would make every benchmark compile all of it.
-#[path = "../../../src/pipe.rs"]
-pub mod pipe;
 pub mod process;
 pub mod stats;
 
