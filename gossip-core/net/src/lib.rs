@@ -32,7 +32,7 @@
 //!
 //! - `encryption` (default): authenticated encryption with shared keys.
 //! - `fast-encryption`: the same, with the assembly of `ring`. Needs a C compiler.
-//! - `json`: typed values in the shared map.
+//! - `json`: typed values in the shared map. Implies `serde`.
 //! - `serde`: Serde support for configuration, events, commands, members and metrics.
 //! - `store`: persistence, with `gossip-store`.
 //! - `srv`: seeds that are DNS SRV names, such as `_gossip._udp.example`.

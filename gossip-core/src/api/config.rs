@@ -117,8 +117,7 @@ pub enum PhiModel {
 /// [`Node::new`](crate::Node::new) rejects values outside their valid range. [`Config::warnings`]
 /// lists values that are valid but not recommended.
 ///
-/// With the `serde` feature, it can be part of an application's settings file. The `Deserialize`
-/// implementation describes the format.
+/// To read it from a settings file, use `gossip_net::Config`, which contains it.
 ///
 /// # Settings that must match on all nodes
 ///
