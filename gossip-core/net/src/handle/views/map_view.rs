@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 #[cfg(feature = "json")]
+use gossip_core::JsonError;
 use gossip_core::hosting::HostedMap;
-use gossip_core::{Command, JsonError, Key, KeyError, Policy, Value};
+use gossip_core::{Command, Key, KeyError, Policy, Value};
 #[cfg(feature = "json")]
 use serde::Serialize;
 #[cfg(feature = "json")]
