@@ -163,7 +163,7 @@ fn a_seed_that_few_members_list_is_called_in_time() {
 #[test]
 fn a_seed_is_called_in_time_just_after_a_scale_out_or_a_new_seed_list() {
     for (is_scale_out, seed) in [true, false].into_iter().cycle().zip(1..=6) {
-        let options = Cluster::of(8).spare(52).seed(seed).seeds([0, 2]);
+        let options = Cluster::of(8).seed(seed).seeds([0, 2]);
         let options = options.each(|number, config| match number {
             0 => config.seeds.clear(),
             1 => {}
@@ -177,7 +177,12 @@ fn a_seed_is_called_in_time_just_after_a_scale_out_or_a_new_seed_list() {
             cluster.command(1, Command::SetSeeds { seeds });
         }
         cluster.pass(15 * SECOND);
-        (8..60).for_each(|number| cluster.start(number));
+        for number in 8..60 {
+            let mut config = cluster.config().clone();
+            config.seeds.remove(0);
+            let number = cluster.add_with(&format!("new{number}"), config);
+            cluster.start(number);
+        }
         cluster.pass(2 * SECOND);
         if !is_scale_out {
             cluster.pass(15 * SECOND);
@@ -224,13 +229,12 @@ fn duties_add_only_a_few_calls_to_a_seed_that_is_gone() {
 #[test]
 fn a_member_that_has_just_joined_calls_a_seed_that_it_has_never_known() {
     for nodes in [12, 30] {
-        let options = Cluster::of(nodes).spare(2).seeds([0, nodes]);
-        let options = options.each(move |number, config| match number.checked_sub(nodes) {
-            None => config.seeds.truncate(1),
-            Some(0) => config.seeds.clear(),
-            Some(_) => {}
-        });
-        let mut cluster = options.form();
+        let options = Cluster::of(nodes).seeds([0, nodes]);
+        let mut cluster = options.each(|_, config| config.seeds.truncate(1)).form();
+        let mut seedless = cluster.config().clone();
+        seedless.seeds.clear();
+        cluster.add_with("seed", seedless);
+        cluster.add("member");
         cluster.put(0, "limit", "500");
         // In the simulator, only a restart waits for a cluster.
         cluster.start(nodes);
