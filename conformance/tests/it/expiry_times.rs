@@ -392,14 +392,20 @@ fn two_nodes_agree_on_a_ttl_although_only_one_has_known_a_majority() {
 
 #[test]
 fn the_leases_of_a_slow_node_reach_its_peer_while_they_change_their_clocks() {
-    let mut cluster = Cluster::of(3).form();
-    cluster.set_clock(2, -25_000);
-    cluster.pass(MINUTE);
-    cluster.leave(0);
-    for period in 0..30 {
-        let name = format!("lease/{period}");
-        put_for(&mut cluster, 2, &name, 10 * SECOND);
-        cluster.pass(5 * SECOND);
-        assert!(cluster.node(1).get(&key(&name)).is_some(), "{name}");
+    for (later, earlier) in [(0, -25_000), (12_000, -12_000)] {
+        for seed in 0..4 {
+            let mut cluster = Cluster::of(3).seed(seed).form();
+            cluster.set_clock(1, later);
+            cluster.set_clock(2, earlier);
+            cluster.pass(2 * MINUTE);
+            cluster.leave(0);
+            for period in 0..30 {
+                let name = format!("lease/{period}");
+                put_for(&mut cluster, 2, &name, 10 * SECOND);
+                cluster.pass(5 * SECOND);
+                let lease = cluster.node(1).get(&key(&name));
+                assert!(lease.is_some(), "{name}, clock {later}, seed {seed}");
+            }
+        }
     }
 }

@@ -41,8 +41,8 @@ impl Estimate {
 #[derive(Debug, Default)]
 pub(super) struct SteadyOffset {
     estimate: Option<Estimate>,
-    /// Since when all medians have been lower, and the highest of them.
-    lower: Option<(Instant, i64)>,
+    /// Since when all medians have been lower, the highest of them, and their basis.
+    lower: Option<(Instant, i64, Basis)>,
     has_had_majority: bool,
 }
 
@@ -66,9 +66,11 @@ impl SteadyOffset {
 
     pub(super) fn on_median(&mut self, env: &Env, median: i64, basis: Basis) {
         let floor = self.estimate.map_or(median, |it| it.offset_ms.min(0));
-        let (since, highest) = self.lower.unwrap_or((env.now, median));
+        // A median of the former majority would stay the highest, and delay the fall to a lone peer.
+        let lower = self.lower.filter(|(.., it)| *it == basis);
+        let (since, highest, _) = lower.unwrap_or((env.now, median, basis));
         let highest = highest.max(median);
-        self.lower = (median < floor).then_some((since, highest));
+        self.lower = (median < floor).then_some((since, highest, basis));
         // One peer must not move the clock while the others restart. Its lower medians count
         // meanwhile, so that both nodes change their clocks at the same time.
         let is_majority = |it: Estimate| it.basis == Basis::Majority && it.is_recent(env);
