@@ -37,15 +37,15 @@ impl Node {
 
     /// Whether the application has queries to answer, answers to await or messages to take.
     fn has_open_work(&self) -> bool {
-        #[cfg(feature = "queries")]
-        if self.queries.responder.is_answering(&self.env) || self.queries.requester.is_waiting() {
-            return true;
-        }
-        #[cfg(feature = "unstable-hosting")]
-        if self.direct.inbox.has_claimed_message() {
-            return true;
-        }
-        false
+        let kinds = [
+            #[cfg(feature = "queries")]
+            self.queries.responder.is_answering(&self.env),
+            #[cfg(feature = "queries")]
+            self.queries.requester.is_waiting(),
+            #[cfg(feature = "unstable-hosting")]
+            self.direct.inbox.has_claimed_message(),
+        ];
+        kinds.contains(&true)
     }
 
     /// Declares `Leaving`, unless the application has work to finish first (rule N5c).
