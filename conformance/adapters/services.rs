@@ -73,6 +73,7 @@ fn an_oversized_answer_fails_its_request_at_once() {
 fn a_request_to_the_own_node_is_an_event_if_its_topic_has_no_receiver() {
     block_on(async {
         let (node, mut events) = start("a", Vec::new()).await;
+        future::poll_once(events.next()).await;
         let serve = async {
             let answer = events.find_map(|event| match event {
                 Event::Query { token, payload, .. } => Some(Command::Answer { token, payload }),
@@ -131,7 +132,8 @@ fn a_request_without_an_answer_reports_the_reason() {
 #[test]
 fn requests_to_the_own_node_are_bounded_and_cancelling_frees_them() {
     block_on(async {
-        let (node, _events) = start("a", Vec::new()).await;
+        let (node, _) = start("a", Vec::new()).await;
+        let _unread = node.queries("slow").unwrap();
         let request = || Box::pin(node.request(node.id(), "slow", "", LIMIT));
         let mut open: Vec<_> = (0..MAX_QUERIES).map(|_| request()).collect();
         for request in &mut open {

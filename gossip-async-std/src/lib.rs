@@ -9,13 +9,12 @@
 //!   consumer never blocks the node, and receives `Event::Lagged` if it has missed events.
 //!
 //! All futures are cancel-safe. The node stops when it has left, or when [`Handle::shutdown`] is
-//! called. Once every [`Handle`] and the [`Events`] have been dropped, it leaves. The last drop
-//! blocks for at most 2 s, until a peer has the node's writes.
+//! called. It leaves when the process exits, or when every [`Handle`], every [`Current`] and the
+//! [`Events`] have been dropped. That blocks for at most 2 s, until a peer has the node's writes.
 //!
 //! Off loopback, a node [needs a key or TLS](Config::check_protection).
 //!
-//! The `tracing` feature logs under targets that start with `gossip::`. Most records are emitted
-//! with the node locked, so a subscriber must not block or call a [`Handle`].
+//! The `tracing` feature logs under targets that start with `gossip::`.
 //!
 //! async-std is discontinued. The crate's README explains what to use instead.
 //!

@@ -27,7 +27,7 @@ const LAYERS: &[&[&str]] = &[
 
 /// The same for `gossip-core/net/src`.
 const NET_LAYERS: &[&[&str]] = &[
-    &["api", "reactor"],
+    &["api", "logging", "reactor"],
     &["address", "config", "seeds", "transport"],
     &["host"],
     &["network"],

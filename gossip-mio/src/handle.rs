@@ -83,6 +83,19 @@ impl Handle {
         stored.ok_or_else(|| NotStored::Late(store.failure()))
     }
 
+    /// The blocking form of [`gossip_net::Handle::sleep`].
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn sleep(&self, time: Duration) -> Result<(), CommandError> {
+        complete(self.0.sleep(time))
+    }
+
+    /// The blocking form of [`gossip_net::Handle::timeout`]. It polls `future` on this thread.
+    pub fn timeout<T>(&self, time: Duration, future: impl Future<Output = T>) -> Option<T> {
+        complete(self.0.timeout(time, future))
+    }
+
     /// The blocking form of [`gossip_net::Handle::leave_and_wait`].
     ///
     /// # Errors

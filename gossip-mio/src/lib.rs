@@ -10,8 +10,9 @@
 //!   the node, and receives `Event::Lagged` if it has missed events.
 //!
 //! An idle node sleeps until its next deadline. The node stops when it has left, or when
-//! [`shutdown`](gossip_net::Handle::shutdown) is called. Once every [`Handle`] and the [`Events`] have been dropped, it
-//! leaves. The last drop blocks for at most 2 s, until a peer has the node's writes.
+//! [`shutdown`](gossip_net::Handle::shutdown) is called. It leaves when the process exits, or when
+//! every [`Handle`], every [`Current`] and the [`Events`] have been dropped. That blocks for at most
+//! 2 s, until a peer has the node's writes.
 //!
 //! Off loopback, a node [needs a key or TLS](Config::check_protection).
 //!
@@ -46,9 +47,7 @@
 //! - `serde`: serde support for events, commands, members and metrics.
 //! - `srv`: seeds that are DNS SRV names.
 //! - `tls`: mutual TLS over TCP, with rustls and ring.
-//! - `tracing`: logging under targets that start with `gossip::`. Most records are emitted with the
-//!   node locked, so a subscriber must not block or call a [`Handle`].
-//! - `cli`: the `gossip` command-line agent. It adds nothing to the library.
+//! - `tracing`: logging under targets that start with `gossip::`.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod event_loop;

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Instant, SystemTime};
 
 use gossip_core::Compression;
+use gossip_core::hosting::HostedLifecycle;
 
 use crate::address::advertise::System;
 use crate::address::placement::{self, Placement};
@@ -16,9 +17,11 @@ use crate::config::tls::TlsError;
 use crate::event_loop::EventLoop;
 use crate::handle::{Events, Handle};
 use crate::host::platform::Storage;
+use crate::host::state::Keeper;
 use crate::host::turn::departure::{SharedPump, Timing};
 use crate::host::turn::pump::Pump;
 use crate::host::{self};
+use crate::logging;
 use crate::network::{HostMonitor, SystemNetwork};
 use crate::reactor::Reactor;
 use crate::transport::tls::Tls;
@@ -37,7 +40,7 @@ use crate::transport::{Transport, TransportKind, builtin};
 /// let address = "10.0.0.1:7946".parse()?;
 /// let transport = MemoryNetwork::new().bind(address)?;
 /// let builder = Builder::new(Config::new("a", address)).transport(transport);
-/// let (node, _events, event_loop) = builder.start()?;
+/// let (node, _, event_loop) = builder.start()?;
 /// tokio::spawn(event_loop.run(tokio::time::sleep));
 /// node.wait_ready(std::time::Duration::from_secs(30)).await?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -247,20 +250,28 @@ impl Builder {
         let (config, local) = (&placement.config, placement.local);
         let (owner, events, driver) =
             host::start(config, local, random, clock, network, self.store)?;
+        // A simulation logs at once, so that the records appear in its spans and in its order.
+        let is_simulated = timing == Timing::Virtual && kind.is_none();
+        if !is_simulated {
+            logging::use_queue(owner.lock().node.logger());
+        }
         let pump = SharedPump::new(Pump::new(driver, transport), timing);
         // A thread or a global executor just stops when `main` returns.
         let may_stop_unnoticed = reactor.is_some_and(|it| !it.drops_tasks());
         let needs_takeover = may_stop_unnoticed && timing == Timing::Real;
-        let takeover = needs_takeover.then(|| Arc::new(pump.takeover()));
+        // The drop of the owner begins the leave, and that of the takeover completes it.
+        let keeper: Arc<Keeper> =
+            Arc::new((owner.clone(), needs_takeover.then(|| pump.takeover())));
+        owner.lock().keeper = Some(Arc::downgrade(&keeper));
         let handle = Handle {
             owner,
             tls,
             calls: Arc::default(),
-            _takeover: takeover.clone(),
+            _keeper: Arc::clone(&keeper),
         };
         let events = Events {
             stream: events,
-            _takeover: takeover,
+            _keeper: keeper,
         };
         Ok((handle, events, EventLoop(pump)))
     }

@@ -26,8 +26,7 @@ use gossip_core::{CommandError, Event};
 use crate::handle::topics::calls::Calls;
 use crate::handle::watches::blocking::Blocking;
 use crate::host::owner::Owner;
-use crate::host::state::Host;
-use crate::host::turn::departure::Takeover;
+use crate::host::state::{Host, Keeper};
 use crate::host::waits::{EventStream, yield_on_error};
 use crate::transport::tls::Tls;
 
@@ -52,7 +51,7 @@ use crate::transport::tls::Tls;
 /// # let address = "10.0.0.1:7946".parse()?;
 /// # let transport = MemoryNetwork::new().bind(address)?;
 /// # let builder = Builder::new(Config::new("a", address)).transport(transport);
-/// # let (node, _events, event_loop) = builder.start()?;
+/// # let (node, _, event_loop) = builder.start()?;
 /// # tokio::spawn(event_loop.run(tokio::time::sleep));
 /// node.wait_ready(std::time::Duration::from_secs(30)).await?;
 /// node.set("role", "db")?;
@@ -79,8 +78,8 @@ pub struct Handle {
     pub(crate) owner: Owner,
     pub(crate) tls: Option<Tls>,
     pub(crate) calls: Arc<Calls>,
-    /// Declared after `owner`, whose drop begins the leave that this completes.
-    pub(crate) _takeover: Option<Arc<Takeover>>,
+    /// Declared last, because its drop may have to complete the leave after all owners are gone.
+    pub(crate) _keeper: Arc<Keeper>,
 }
 
 /// # TLS and time
@@ -131,11 +130,14 @@ impl Handle {
 }
 
 /// A node's events, as a stream that ends when the node has stopped. It keeps the node running.
+///
+/// From its first poll, it also receives the messages and queries of topics without a receiver.
+/// Before that, and after its drop, the node refuses them.
 #[derive(Debug)]
 pub struct Events {
     pub(crate) stream: EventStream,
     /// Declared last, as in [`Handle`].
-    pub(crate) _takeover: Option<Arc<Takeover>>,
+    pub(crate) _keeper: Arc<Keeper>,
 }
 
 impl Stream for Events {

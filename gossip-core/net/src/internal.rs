@@ -13,4 +13,7 @@ pub use crate::host::park::{block_on, complete};
 pub use crate::host::platform::Storage;
 pub use crate::host::state::Host;
 pub use crate::host::waits::AgreementWait;
+pub use crate::logging::flush as flush_log;
+#[cfg(feature = "tracing")]
+pub use crate::logging::queue as log_queue;
 pub use crate::metrics::{beyond_grace, count, exposition, float, merged};

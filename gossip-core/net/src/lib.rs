@@ -51,6 +51,7 @@ mod handle;
 mod host;
 #[doc(hidden)]
 pub mod internal;
+mod logging;
 mod metrics;
 mod network;
 pub mod reactor;

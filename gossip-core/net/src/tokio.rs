@@ -33,8 +33,8 @@ use tokio::task::spawn_blocking;
 use crate::{Builder, Config, Events, Handle, SpawnError};
 
 /// Starts a node on the current runtime. It begins to join immediately, and leaves at the latest
-/// when the runtime shuts down. That shutdown blocks for at most 2 s, until a peer has the node's
-/// writes.
+/// when the runtime shuts down. That shutdown blocks until peers have the writes of its nodes, for
+/// at most 2 s in all.
 ///
 /// # Errors
 /// [`SpawnError`] gives the cause and the remedy. Nothing is left running.
@@ -69,7 +69,10 @@ pub async fn spawn_with(builder: Builder) -> Result<(Handle, Events), SpawnError
     } else {
         builder.start()?
     };
-    tokio::spawn(async move {
+    // Nothing can abort the task, so only the end of the runtime drops it.
+    let runtime = tokio::runtime::Handle::current();
+    event_loop.0.set_runtime(runtime.id().to_string());
+    runtime.spawn(async move {
         let mut gate = suspension::Gate::default();
         let outcome = event_loop
             .run_turns(tokio::time::sleep, |cx, timer| gate.poll(cx, timer))

@@ -4,16 +4,17 @@
 //!
 //! Without the `tracing` feature, a [`Logger`] has no size, and the macros only type-check their
 //! arguments. Fields must have no side effects, because they are evaluated only for a subscriber.
+//! They are copied, because a [`Logger`] with a sink leaves it to call the subscriber later.
 //! Text from the network goes through [`escape`]. Keys, values and secrets are never logged.
 
 use alloc::string::String;
 #[cfg(feature = "tracing")]
-use alloc::{boxed::Box, vec::Vec};
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
 #[cfg(feature = "tracing")]
 use core::time::Duration;
 
 #[cfg(feature = "tracing")]
-pub use tracing;
+pub use {alloc::borrow::ToOwned, alloc::format, tracing};
 
 use crate::base::time::Instant;
 
@@ -32,11 +33,18 @@ const MAX_RECORDS_PER_WINDOW: u64 = 5;
 #[derive(Debug, Default)]
 pub struct Logger {
     #[cfg(feature = "tracing")]
-    node: Option<Box<str>>,
+    node: Option<Arc<str>>,
+    /// Without one, records go to the subscriber at once.
+    #[cfg(feature = "tracing")]
+    sink: Option<fn(Record)>,
     /// At most one per kind. Kinds are static strings, so remote input cannot add any.
     #[cfg(feature = "tracing")]
     windows: Vec<Window>,
 }
+
+/// Passes a record to the subscriber when it is called.
+#[cfg(feature = "tracing")]
+pub type Record = Box<dyn FnOnce() + Send>;
 
 /// Logs the number of suppressed records, given the node and the reason.
 #[cfg(feature = "tracing")]
@@ -60,14 +68,37 @@ impl Logger {
     pub fn new(node: &str) -> Self {
         Self {
             node: Some(escape(node).into()),
+            ..Self::default()
+        }
+    }
+
+    /// A logger with the same node and sink, and rate limits of its own.
+    #[must_use]
+    pub fn sibling(&self) -> Self {
+        Self {
+            node: self.node(),
+            sink: self.sink,
             windows: Vec::new(),
         }
     }
 
+    /// Hands all later records to `sink`.
+    pub const fn set_sink(&mut self, sink: fn(Record)) {
+        self.sink = Some(sink);
+    }
+
     /// The value of the field `node`.
     #[must_use]
-    pub fn node(&self) -> Option<&str> {
-        self.node.as_deref()
+    pub fn node(&self) -> Option<Arc<str>> {
+        self.node.clone()
+    }
+
+    /// Hands a record to the sink, or else to the subscriber.
+    pub fn emit(&self, record: impl FnOnce() + Send + 'static) {
+        match self.sink {
+            Some(sink) => sink(Box::new(record)),
+            None => record(),
+        }
     }
 
     /// Counts a record, and returns whether it is within the rate limit.
@@ -93,14 +124,15 @@ impl Logger {
 
     /// Closes the windows that have ended, and logs how many records each has suppressed.
     pub fn flush(&mut self, now: Instant) {
-        self.windows.retain(|window| {
-            let is_open = now - window.start < LOG_WINDOW;
+        let has_ended = |window: &Window| now - window.start >= LOG_WINDOW;
+        while let Some(index) = self.windows.iter().position(has_ended) {
+            let window = self.windows.remove(index);
             let suppressed = window.records.saturating_sub(MAX_RECORDS_PER_WINDOW);
-            if !is_open && suppressed > 0 {
-                (window.summary)(self.node.as_deref(), window.kind.1, suppressed);
+            if suppressed > 0 {
+                let node = self.node();
+                self.emit(move || (window.summary)(node.as_deref(), window.kind.1, suppressed));
             }
-            is_open
-        });
+        }
     }
 }
 
@@ -116,6 +148,17 @@ impl Logger {
     /// Does nothing.
     #[inline]
     pub const fn flush(&mut self, _now: Instant) {}
+}
+
+/// Whether a record of this level is worth building. It does not ask the subscriber, which may block.
+///
+/// Records at `info` and above are rare, and always built: without a subscriber, `tracing` may pass
+/// them to the `log` crate.
+#[cfg(feature = "tracing")]
+#[must_use]
+pub fn is_wanted(level: tracing::Level) -> bool {
+    use tracing::level_filters::{LevelFilter, STATIC_MAX_LEVEL};
+    level <= tracing::Level::INFO || (level <= STATIC_MAX_LEVEL && level <= LevelFilter::current())
 }
 
 /// Escapes line breaks, terminal escapes, quotes and invisible characters, because a subscriber may
@@ -156,16 +199,44 @@ macro_rules! __log {
         $level:ident, $logger:expr, $topic:literal, $message:literal $(as $mark:ident)?
         $(, $($fields:tt)+)?
     ) => {
-        $crate::logging::tracing::$level!(
-            target: concat!("gossip::", $topic),
-            {
-                node = $logger.node()
-                $(, $mark = $crate::logging::tracing::field::Empty)?
-                $(, $($fields)+)?
-            },
-            $message
-        )
+        if $crate::logging::is_wanted($crate::logging::log!(@level $level)) {
+            $crate::logging::log!(
+                @copy ($level, $logger, $topic, $message)
+                [$(, $mark = $crate::logging::tracing::field::Empty)?]
+                $($($fields)+)?
+            );
+        }
     };
+    (@level error) => { $crate::logging::tracing::Level::ERROR };
+    (@level warn) => { $crate::logging::tracing::Level::WARN };
+    (@level info) => { $crate::logging::tracing::Level::INFO };
+    (@level debug) => { $crate::logging::tracing::Level::DEBUG };
+    (@level trace) => { $crate::logging::tracing::Level::TRACE };
+    // Copies one field after another into a variable that the record can own.
+    (@copy $head:tt [$($copies:tt)*] $field:ident = %$value:expr $(, $($rest:tt)+)?) => {{
+        let copy = $crate::logging::format!("{}", $value);
+        $crate::logging::log!(@copy $head [$($copies)*, $field = %copy] $($($rest)+)?);
+    }};
+    (@copy $head:tt [$($copies:tt)*] $field:ident = ?$value:expr $(, $($rest:tt)+)?) => {{
+        let copy = $crate::logging::format!("{:?}", $value);
+        $crate::logging::log!(@copy $head [$($copies)*, $field = %copy] $($($rest)+)?);
+    }};
+    (@copy $head:tt [$($copies:tt)*] $field:ident = $value:expr $(, $($rest:tt)+)?) => {{
+        use $crate::logging::ToOwned as _;
+        let copy = $value.to_owned();
+        $crate::logging::log!(@copy $head [$($copies)*, $field = copy] $($($rest)+)?);
+    }};
+    (@copy ($level:ident, $logger:expr, $topic:literal, $message:literal) [$($copies:tt)*]) => {{
+        let logger = &$logger;
+        let node = logger.node();
+        logger.emit(move || {
+            $crate::logging::tracing::$level!(
+                target: concat!("gossip::", $topic),
+                { node = node.as_deref() $($copies)* },
+                $message
+            );
+        });
+    }};
 }
 
 /// Type-checks the arguments, so that variables count as used.

@@ -72,7 +72,7 @@ impl Node {
             return Some(HandOver::NoPeer);
         }
         if !self.has_staying_peer() {
-            let waits = self.env.now < deadline && self.has_writes_for_seeds();
+            let waits = self.env.now < deadline && self.has_data_for_seeds();
             return (!waits).then_some(HandOver::NoPeer);
         }
         let unconfirmed = Unconfirmed {
@@ -100,10 +100,14 @@ impl Node {
         })
     }
 
-    /// Whether the node has written to the map, and its seeds have not had time to answer.
-    fn has_writes_for_seeds(&self) -> bool {
-        let holding = self.shared_map.unconfirmed(&self.env, &self.members);
-        holding.is_some_and(|it| it.is_new)
+    /// Whether the node has written or broadcast, and its seeds have not had time to answer.
+    fn has_data_for_seeds(&self) -> bool {
+        let holdings = [
+            self.shared_map.unconfirmed(&self.env, &self.members),
+            self.local.broadcasts.unconfirmed(),
+            self.channel.unconfirmed(&self.env),
+        ];
+        holdings.iter().flatten().any(|it| it.is_new)
             && (self.local.departure()).is_some_and(|it| it.awaits_seeds(&self.env))
     }
 

@@ -320,6 +320,14 @@ impl Node {
         own.map_or_else(Name::placeholder, Record::display_name)
     }
 
+    /// A logger for this node's store. Not covered by the compatibility promise.
+    #[cfg(feature = "tracing")]
+    #[doc(hidden)]
+    #[must_use]
+    pub fn store_logger(&self) -> crate::base::logging::Logger {
+        self.effects.logger.sibling()
+    }
+
     /// This node's generation. It is raised if peers know a greater one.
     #[must_use]
     pub const fn generation(&self) -> Generation {

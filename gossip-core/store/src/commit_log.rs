@@ -29,11 +29,11 @@ impl CommitLog {
         gossip_core::Instant::from_origin(self.origin.elapsed())
     }
 
-    /// Names the node in later records.
+    /// Makes later records name the node, and go where its own go.
     #[cfg(feature = "tracing")]
-    pub(crate) fn identify(&mut self, node: Option<&gossip_core::Name>) {
+    pub(crate) fn identify(&mut self, node: Option<&Logger>) {
         if let (None, Some(node)) = (self.logger.node(), node) {
-            self.logger = Logger::new(node.as_str());
+            self.logger = node.sibling();
         }
     }
 

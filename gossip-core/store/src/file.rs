@@ -55,7 +55,7 @@ impl File {
 
     /// Names the node in later log records.
     #[cfg(feature = "tracing")]
-    pub(crate) fn identify(&mut self, node: Option<&gossip_core::Name>) {
+    pub(crate) fn identify(&mut self, node: Option<&gossip_core::logging::Logger>) {
         self.log.identify(node);
     }
 

@@ -22,9 +22,9 @@ pub(crate) struct Writer {
     written: Condvar,
     /// Wakes the compaction thread when the pending batch has grown or the writer has exited.
     wake_compactor: Condvar,
-    /// The name in log records, known once a node has been polled.
+    /// The name in log records and where they go, known once a node has been polled.
     #[cfg(feature = "tracing")]
-    node: std::sync::OnceLock<gossip_core::Name>,
+    logger: std::sync::OnceLock<gossip_core::logging::Logger>,
 }
 
 #[derive(Debug, Default)]
@@ -96,11 +96,7 @@ impl Writer {
     /// Records which node the store belongs to.
     #[cfg(feature = "tracing")]
     pub(crate) fn identify(&self, node: &gossip_core::Node) {
-        if self.node.get().is_none()
-            && let Some(own) = node.member(node.id())
-        {
-            self.node.get_or_init(|| own.name());
-        }
+        self.logger.get_or_init(|| node.store_logger());
     }
 
     pub(crate) fn latest(&self) -> u64 {
@@ -198,7 +194,7 @@ impl Writer {
         while let Some((mut batch, number)) = self.take() {
             batch.settle();
             #[cfg(feature = "tracing")]
-            file.identify(self.node.get());
+            file.identify(self.logger.get());
             let written = file.write(&batch, number);
             let mut state = self.lock();
             if written.is_err() {

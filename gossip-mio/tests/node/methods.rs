@@ -53,6 +53,17 @@ fn next_map_change(events: &mut Events) -> (Key, [Option<Value>; 2]) {
 }
 
 #[test]
+fn the_timers_of_the_blocking_handle_block() {
+    let (node, _) = start("a", None);
+    let (began, time) = (node.now(), Duration::from_millis(20));
+    assert_eq!(node.sleep(time), Ok(()));
+    assert_eq!(node.timeout(time, std::future::pending::<()>()), None);
+    assert!(node.now() >= began + 2 * time);
+    node.shutdown();
+    assert_eq!(node.sleep(LIMIT), Err(CommandError::Stopped));
+}
+
+#[test]
 fn attributes_and_broadcasts_reach_a_peer() {
     let [(a, _events), (b, mut events)] = pair();
     assert_eq!(a.name(), "a");
@@ -100,7 +111,8 @@ fn writes_report_invalid_arguments_and_a_stopped_node() {
 
 #[test]
 fn a_blocking_request_and_a_blocking_watch_time_out() {
-    let (a, _events) = start("a", None);
+    let (a, _) = start("a", None);
+    let _unread = a.queries("unread").unwrap();
     let short = Duration::from_millis(10);
     let late = a.request(a.id(), "unread", "", short);
     assert_eq!(late, Err(RequestError::TimedOut));

@@ -4,9 +4,11 @@
 mod adapter;
 mod broken_reactors;
 mod dropped;
+mod exits;
 mod late;
 mod late_seeds;
 mod lost_name;
+mod mistakes;
 mod paused;
 mod peer_ids;
 mod runtimes;

@@ -23,6 +23,7 @@ use self::trial::{Neighbours, Outcome, Trial};
 use super::advertise::{ELSEWHERE, Network};
 use crate::config::advertise::AdvertisedHost;
 use crate::config::settings::Config;
+use crate::logging::queued_logger;
 use crate::transport::arrivals::Arrivals;
 use crate::transport::tls::Tls;
 
@@ -131,7 +132,7 @@ impl AddressWatch {
             next_warning: None,
             arrivals,
             tls,
-            logger: Logger::new(&config.name),
+            logger: queued_logger(&config.name),
         })
     }
 

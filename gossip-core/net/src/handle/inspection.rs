@@ -144,11 +144,14 @@ impl Handle {
 
     /// Calls `view` with the node's current state, or with its final state if it has stopped.
     ///
-    /// The node is locked during the call, so copy what you need and return. Using a handle or
-    /// the events of this node inside `view` deadlocks.
+    /// The node is locked during the call, so copy what you need and return.
     ///
     /// Calls from several threads run one at a time. Reads of the shared map, through
     /// [`Handle::map`] or with a `Key`, run in parallel.
+    ///
+    /// # Panics
+    /// If `view` uses this node other than through its argument, [`Handle::id`] and
+    /// [`Handle::name`]. The node keeps running.
     pub fn read<R>(&self, view: impl FnOnce(&Node) -> R) -> R {
         self.owner.read(view)
     }

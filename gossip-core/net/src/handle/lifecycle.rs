@@ -71,27 +71,27 @@ impl Handle {
     /// This node's id.
     #[must_use]
     pub fn id(&self) -> NodeId {
-        self.owner.read_map(Node::id)
+        self.owner.identity.id
     }
 
     /// This node's name.
     #[must_use]
     pub fn name(&self) -> Name {
-        self.owner.read_map(Node::name)
+        self.owner.identity.name.clone()
     }
 
     /// The address to which the node's socket is bound.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
-        self.owner.local_addr()
+        self.owner.identity.local
     }
 }
 
 /// # Stopping
 ///
-/// A node leaves when its last handle and its `Events` are dropped, or when its runtime ends.
-/// It sends its pending writes, and waits for at most 2 s until a live peer has them. This may
-/// block the thread that drops it.
+/// A node leaves when its runtime ends, when the process exits, or when its last handle, its
+/// `Events` and its last [`Current`](crate::Current) are dropped. It sends its pending writes, and
+/// waits for at most 2 s until a live peer has them. This may block the thread that drops it.
 ///
 /// [`leave_and_wait`](Self::leave_and_wait) waits longer, finishes open requests, and returns
 /// the outcome. [`shutdown`](Self::shutdown) is a crash.

@@ -142,7 +142,7 @@ fn handle(owner: &Owner) -> Handle {
         owner: owner.clone(),
         tls: None,
         calls: Arc::default(),
-        _takeover: None,
+        _keeper: Arc::new(()),
     }
 }
 

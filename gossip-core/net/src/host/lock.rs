@@ -2,7 +2,10 @@
 //!
 //! The standard mutex is unfair: a thread that unlocks it and locks it again usually overtakes one
 //! that is asleep. Threads that write in a tight loop would then delay heartbeats.
+//!
+//! A thread that asks for the lock while it holds it panics, instead of hanging the node.
 
+use std::ops::{Deref, DerefMut};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
@@ -20,6 +23,9 @@ pub(crate) enum Caller {
 #[derive(Debug)]
 pub(crate) struct PriorityLock<T> {
     value: Mutex<T>,
+    /// The [`thread_mark`] of the holder, or zero. A thread only compares it with its own, so it
+    /// needs no ordering.
+    holder: AtomicUsize,
     /// The event loop holds this while it waits, and handles that arrive meanwhile sleep on it.
     gate: Mutex<()>,
     /// Spares handles the gate while it is open. It guards no data, so it needs no ordering.
@@ -33,6 +39,7 @@ impl<T> PriorityLock<T> {
     pub(crate) const fn new(value: T) -> Self {
         Self {
             value: Mutex::new(value),
+            holder: AtomicUsize::new(0),
             gate: Mutex::new(()),
             is_gate_closed: AtomicBool::new(false),
             waits_begun: AtomicUsize::new(0),
@@ -40,7 +47,38 @@ impl<T> PriorityLock<T> {
         }
     }
 
-    pub(crate) fn lock(&self, caller: Caller) -> MutexGuard<'_, T> {
+    /// # Panics
+    /// If this thread holds the lock.
+    pub(crate) fn lock(&self, caller: Caller) -> Locked<'_, T> {
+        self.assert_not_held();
+        let value = self.acquire(caller);
+        self.holder.store(thread_mark(), Relaxed);
+        Locked {
+            value,
+            holder: &self.holder,
+        }
+    }
+
+    pub(crate) fn is_held_by_this_thread(&self) -> bool {
+        self.holder.load(Relaxed) == thread_mark()
+    }
+
+    /// # Panics
+    /// If this thread holds the lock.
+    pub(crate) fn assert_not_held(&self) {
+        assert!(
+            !self.is_held_by_this_thread(),
+            "a node was used while this thread has it locked, as inside `Handle::read`: read from \
+             the closure's argument, and use the handle and its watches after `read` has returned"
+        );
+    }
+
+    #[cfg(test)]
+    pub(crate) fn is_locked(&self) -> bool {
+        self.try_lock().is_none()
+    }
+
+    fn acquire(&self, caller: Caller) -> MutexGuard<'_, T> {
         match caller {
             Caller::EventLoop => self.try_lock().unwrap_or_else(|| {
                 let _gate = lock(&self.gate);
@@ -76,7 +114,7 @@ impl<T> PriorityLock<T> {
         }
     }
 
-    pub(crate) fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
+    fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
         match self.value.try_lock() {
             Ok(value) => Some(value),
             Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
@@ -87,6 +125,41 @@ impl<T> PriorityLock<T> {
     pub(crate) fn is_event_loop_waiting(&self) -> bool {
         self.is_gate_closed.load(Relaxed)
     }
+}
+
+/// The guard of a [`PriorityLock`].
+pub(crate) struct Locked<'a, T> {
+    value: MutexGuard<'a, T>,
+    holder: &'a AtomicUsize,
+}
+
+impl<T> Deref for Locked<'_, T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.value
+    }
+}
+
+impl<T> DerefMut for Locked<'_, T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.value
+    }
+}
+
+impl<T> Drop for Locked<'_, T> {
+    fn drop(&mut self) {
+        self.holder.store(0, Relaxed);
+    }
+}
+
+/// A number that no other live thread has. It is cheaper than a `ThreadId`, and still available
+/// while the process exits.
+fn thread_mark() -> usize {
+    std::thread_local! {
+        static MARK: u8 = const { 0 };
+    }
+    MARK.with(|mark| std::ptr::from_ref(mark).addr())
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -1,23 +1,25 @@
 //! The node's lock and the state behind it.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::panic::{RefUnwindSafe, UnwindSafe};
-use std::sync::{Arc, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::task::Wake;
 use std::{io, thread};
 
 use gossip_core::hosting::{Effect, HostedLifecycle, HostedMap, Patience};
 use gossip_core::{
-    CloseError, Command, CommandError, Instant, Node, Readiness, ReplicationWait, UnixTime,
+    CloseError, Command, CommandError, Instant, Name, Node, NodeId, Readiness, ReplicationWait,
+    UnixTime,
 };
 
 use super::coalescing::Coalescer;
 use super::convergence::Convergence;
 use super::gate::{Gate, HasMembers};
 use super::leases::{Lease, Leased, Readers};
-use super::lock::{Caller, PriorityLock};
+use super::lock::{Caller, Locked, PriorityLock};
 use super::member_views::MemberViews;
 use super::platform::{Network, Storage};
 use super::requests::counts::RequestCounts;
@@ -38,10 +40,23 @@ pub struct Host {
     pub(crate) caller: Caller,
     readers: Arc<Readers<Node>>,
     pub(crate) clock: NodeClock,
-    local: SocketAddr,
+    /// Outside the lock, so that a view can ask for it.
+    pub(crate) identity: Arc<Identity>,
     pub(crate) request_counts: Arc<RequestCounts>,
     pub(crate) has_members: HasMembers,
 }
+
+/// What does not change while a node runs.
+#[derive(Debug)]
+pub(crate) struct Identity {
+    pub(crate) id: NodeId,
+    pub(crate) name: Name,
+    /// The address to which the socket is bound.
+    pub(crate) local: SocketAddr,
+}
+
+/// What keeps a node running. The drop of the last clone makes it leave.
+pub(crate) type Keeper = dyn Debug + Send + Sync + RefUnwindSafe;
 
 /// The host's clocks, and the moment from which the node counts time.
 #[derive(Clone, Debug)]
@@ -66,8 +81,10 @@ pub(crate) struct State {
     pub(crate) node: Leased<Node>,
     pub(crate) phase: Phase,
     pub(crate) gate: Gate,
-    /// Whether a handle or the event stream still exists.
+    /// Whether a handle, the event stream or a current value still exists.
     pub(crate) has_owner: bool,
+    /// What those share. A watch gets it from here when it becomes a current value.
+    pub(crate) keeper: Option<Weak<Keeper>>,
     /// Set once the last owner or the event loop has been dropped, which makes the node leave.
     pub(crate) patience: Option<Patience>,
     /// Whether a watch has found that the cluster's map has not arrived.
@@ -119,6 +136,11 @@ impl Host {
         clock: NodeClock,
         router: Router,
     ) -> Self {
+        let identity = Arc::new(Identity {
+            id: node.id(),
+            name: node.name(),
+            local,
+        });
         let (node, readers) = Leased::new(node);
         let has_members = HasMembers::default();
         let state = Arc::new(PriorityLock::new(State {
@@ -126,6 +148,7 @@ impl Host {
             phase: Phase::Running,
             gate: Gate::new(has_members.clone()),
             has_owner: true,
+            keeper: None,
             patience: None,
             is_map_awaited: false,
             has_panicked: false,
@@ -158,20 +181,26 @@ impl Host {
             caller: Caller::Handle,
             readers,
             clock,
-            local,
+            identity,
             request_counts: Arc::default(),
             has_members,
         }
     }
 
-    /// The address to which the node's socket is bound.
-    #[must_use]
-    pub(crate) const fn local_addr(&self) -> SocketAddr {
-        self.local
-    }
-
+    /// # Panics
+    /// If this thread holds the lock.
     pub(crate) fn lock(&self) -> Guard<'_> {
         Guard::new(&self.state, self.caller)
+    }
+
+    pub(crate) fn is_locked_by_this_thread(&self) -> bool {
+        self.state.is_held_by_this_thread()
+    }
+
+    /// # Panics
+    /// If this thread holds the lock.
+    pub(crate) fn assert_unlocked(&self) {
+        self.state.assert_not_held();
     }
 
     /// See [`PriorityLock::give_way`].
@@ -205,7 +234,7 @@ impl Host {
 
     #[cfg(test)]
     pub(crate) fn is_locked(&self) -> bool {
-        self.state.try_lock().is_none()
+        self.state.is_locked()
     }
 
     #[cfg(test)]
@@ -369,7 +398,7 @@ impl Wake for TurnWaker {
 /// A panic while it is held stops the node, which must not gossip half-applied state.
 pub(crate) struct Guard<'a> {
     // Fields are dropped in this order.
-    state: MutexGuard<'a, State>,
+    state: Locked<'a, State>,
     released: Released,
     /// Whether the lock was taken by a destructor during an unrelated panic.
     was_panicking: bool,

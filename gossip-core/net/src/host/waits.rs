@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use gossip_core::hosting::HostedMembers;
+use gossip_core::hosting::{HostedMembers, HostedMessages};
 use gossip_core::{CommandError, Event, Key, Readiness, Value};
 
 use super::gate::Need;
@@ -84,6 +84,10 @@ impl Waiter {
         self.slice.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) const fn host(&self) -> &Host {
+        &self.host
+    }
+
     pub(crate) const fn id(&self) -> WaiterId {
         self.id
     }
@@ -99,6 +103,10 @@ impl Waiter {
 
 impl Drop for Waiter {
     fn drop(&mut self) {
+        // A second panic would abort the process.
+        if std::thread::panicking() && self.host.is_locked_by_this_thread() {
+            return;
+        }
         self.host.lock().waiters.deregister(self.id, self.interest);
     }
 }
@@ -131,19 +139,29 @@ pub(crate) struct EventStream {
 impl EventStream {
     pub(crate) fn new(owner: Owner) -> Self {
         let waiter = Waiter::new(&owner, Interest::Event);
+        {
+            let state = &mut *owner.lock();
+            state.router.set_queue_read(&mut state.node, false);
+        }
         Self { waiter, owner }
     }
 
     /// Polls for the next event. `None` means that the node has ended and the queue is empty.
     pub(crate) fn poll_next(&mut self, cx: &Context<'_>) -> Poll<Option<Event>> {
-        poll_item(&self.waiter, cx.waker(), |state| state.node.poll_event())
+        poll_item(&self.waiter, cx.waker(), |state| {
+            if !state.router.is_queue_read() {
+                state.router.set_queue_read(&mut state.node, true);
+            }
+            state.node.poll_event()
+        })
     }
 }
 
 impl Drop for EventStream {
     fn drop(&mut self) {
         let state = &mut *self.owner.lock();
-        state.router.close_queue(&mut state.node);
+        state.router.set_queue_read(&mut state.node, false);
+        state.node.close_outcome_events();
     }
 }
 

@@ -15,6 +15,7 @@ use super::lookup;
 use crate::address::mapping::AddressMap;
 use crate::api::faults::Faults;
 use crate::config::settings::{Config, SpawnError};
+use crate::logging::queued_logger;
 
 /// The maximum number of concurrent lookups. Each has a thread, because the system resolver blocks.
 const MAX_LOOKUPS: usize = 16;
@@ -95,7 +96,7 @@ impl Resolver {
             sender,
             answers,
             waker: Waker::noop().clone(),
-            logger: Logger::new(&config.name),
+            logger: queued_logger(&config.name),
         };
         resolver.replace(seeds.clone());
         // The node is created with these seeds.

@@ -31,6 +31,7 @@ use super::tls::Tls;
 use super::{Datagrams, Monitor, Transport, TransportKind};
 use crate::address::mapping::AddressMap;
 use crate::config::settings::Config;
+use crate::logging::queued_logger;
 use crate::reactor::{Listener, Reactor};
 
 /// The bytes read from one connection before the next one has its turn.
@@ -123,7 +124,7 @@ impl Tcp {
             is_closing: false,
             buffer: vec![0; READ_BYTES],
             origin: std::time::Instant::now(),
-            logger: Logger::new(&config.name),
+            logger: queued_logger(&config.name),
             published: Arc::default(),
         })
     }

@@ -34,8 +34,11 @@ pub trait HostedMessages {
     /// Takes the outcome of a claimed message.
     fn poll_claimed_outcome(&mut self) -> Option<(MessageId, Result<(), SendFailure>)>;
 
-    /// Stops turning unclaimed messages and outcomes into events, because nothing polls them.
-    fn close_message_events(&mut self);
+    /// Sets whether unclaimed messages become events. If not, they are refused.
+    fn set_message_events(&mut self, is_enabled: bool);
+
+    /// Stops turning unclaimed outcomes into events, because nothing will poll them.
+    fn close_outcome_events(&mut self);
 }
 
 impl HostedMessages for Node {
@@ -75,7 +78,11 @@ impl HostedMessages for Node {
         self.direct.sender.poll_claimed()
     }
 
-    fn close_message_events(&mut self) {
-        self.direct.close_events();
+    fn set_message_events(&mut self, is_enabled: bool) {
+        self.direct.inbox.set_events(is_enabled);
+    }
+
+    fn close_outcome_events(&mut self) {
+        self.direct.sender.close_events();
     }
 }

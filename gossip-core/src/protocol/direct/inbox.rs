@@ -40,7 +40,7 @@ pub(crate) struct Inbox {
     /// The claimed topics whose consumers may have found them empty, and must look again.
     #[cfg(feature = "unstable-hosting")]
     due: alloc::collections::BTreeSet<Key>,
-    /// Whether the common queue has lost its consumer. It then only keeps messages for later claims.
+    /// Whether the common queue has no consumer. It then only keeps messages for later claims.
     is_closed: bool,
 }
 
@@ -184,8 +184,9 @@ impl Inbox {
         }
     }
 
-    pub(super) const fn close_events(&mut self) {
-        self.is_closed = true;
+    /// Sets whether the common queue has a consumer.
+    pub(crate) const fn set_events(&mut self, is_enabled: bool) {
+        self.is_closed = !is_enabled;
     }
 
     /// Forgets the sessions that are idle or whose members are no longer in the table.

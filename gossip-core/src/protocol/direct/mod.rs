@@ -100,7 +100,7 @@ impl Direct {
     /// Stops producing events, because nothing will poll them. Claims are unaffected.
     pub(crate) fn close_events(&mut self) {
         self.sender.close_events();
-        self.inbox.close_events();
+        self.inbox.set_events(false);
     }
 
     /// Forgets idle channels and sessions.

@@ -458,7 +458,7 @@ impl Sender {
         self.outcomes.len()
     }
 
-    pub(super) fn close_events(&mut self) {
+    pub(crate) fn close_events(&mut self) {
         self.is_closed = true;
         self.outcomes.clear();
     }

@@ -131,11 +131,13 @@ fn live(
         print_diagnostic("warning", &warning);
     }
 
-    let (handle, events) = match opened {
+    let (handle, mut events) = match opened {
         Some(opened) => restore(config.clone(), opened)
             .map_err(|error| store::explain(error, store_file.as_deref()))?,
         None => spawn(config.clone())?,
     };
+    // From this first read on, the node accepts messages and queries, which wait for the main loop.
+    let first_event = events.try_next().ok();
     shutdown.set_node(handle.clone());
     if let Some(file) = &store_file
         && handle.read(Node::has_reset_store)
@@ -229,7 +231,7 @@ fn live(
         }
     };
     Arc::clone(shutdown).exit_after_node(handle.clone(), forget.clone())?;
-    let outcome = event_loop.run(events);
+    let outcome = event_loop.run(first_event, events);
     services.reload.handlers().finish(SHUTDOWN_GRACE);
     // If the node has stopped on its own, `outcome` has the advice that suits the agent.
     if let Err(error) = handle.join()

@@ -105,8 +105,12 @@ impl EventLoop {
         }
     }
 
-    /// Logs events until the node has stopped.
-    pub(super) fn run(mut self, mut events: Events) -> Result<ExitCode, Failure> {
+    /// Logs `first` and the later events, until the node has stopped.
+    pub(super) fn run(
+        mut self,
+        mut first: Option<Event>,
+        mut events: Events,
+    ) -> Result<ExitCode, Failure> {
         self.names.remember(self.id, &self.name);
         self.print(self.started());
         let mut faults = Faults::default();
@@ -115,7 +119,8 @@ impl EventLoop {
         let mut readiness = Readiness::Joining;
         let (mut period, mut has_events) = (CHECK_INTERVAL, false);
         loop {
-            match self.change_rate.next(&mut events, period) {
+            let next = first.take().map(Ok);
+            match next.unwrap_or_else(|| self.change_rate.next(&mut events, period)) {
                 Ok(event) => {
                     self.change_rate.on_event(Instant::now(), &event);
                     (period, has_events) = (CHECK_INTERVAL, true);

@@ -97,6 +97,10 @@ impl Shutdown {
         if !self.has_finished.load(Ordering::Relaxed) {
             self.remove_socket();
         }
+        // A node that still runs would otherwise make a short leave, which delays a forced exit.
+        if let Some(node) = self.node.get() {
+            node.shutdown();
+        }
         process::exit(code)
     }
 

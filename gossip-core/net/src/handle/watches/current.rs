@@ -6,17 +6,26 @@ use std::fmt;
 use std::pin::Pin;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 
 use futures_core::Stream;
 
+use crate::host::state::{Host, Keeper};
+
 /// The current value of a watch, from its `into_current`. Clones share it, and any task or thread
 /// can read it.
 ///
-/// It does not keep the node running. Once the node has stopped, it keeps its last value.
+/// It keeps the node running, like a handle. Once the node has stopped, it keeps its last value.
 #[doc(alias = "borrow", alias = "latest")]
-pub struct Current<T>(Arc<Mutex<Follower<T>>>);
+pub struct Current<T>(Arc<Shared<T>>);
+
+struct Shared<T> {
+    follower: Mutex<Follower<T>>,
+    host: Host,
+    /// Declared last, as in a handle. `None` if the node had lost its handles already.
+    _keeper: Option<Arc<Keeper>>,
+}
 
 /// Polls a watch, and applies its item to a value. `None` means that the watch has ended.
 type Step<T> = dyn FnMut(&mut Context<'_>, &mut Arc<T>) -> Poll<Option<()>> + Send;
@@ -37,29 +46,40 @@ impl Wake for Flag {
 
 impl<T: 'static> Current<T> {
     /// Follows a watch each of whose items brings the value up to date.
-    pub(crate) fn new<S>(mut watch: S, value: T, apply: fn(&mut Arc<T>, S::Item)) -> Self
+    pub(crate) fn new<S>(
+        host: Host,
+        mut watch: S,
+        value: T,
+        apply: fn(&mut Arc<T>, S::Item),
+    ) -> Self
     where
         S: Stream + Unpin + Send + 'static,
     {
-        let current = Self(Arc::new(Mutex::new(Follower {
+        let keeper = host.lock().keeper.as_ref().and_then(Weak::upgrade);
+        let follower = Mutex::new(Follower {
             value: Arc::new(value),
             is_stale: Arc::new(Flag(AtomicBool::new(true))),
             step: Box::new(move |cx, value| {
                 let polled = Pin::new(&mut watch).poll_next(cx);
                 polled.map(|item| item.map(|item| apply(value, item)))
             }),
-        })));
+        });
+        let current = Self(Arc::new(Shared {
+            follower,
+            host,
+            _keeper: keeper,
+        }));
         // The first item is the largest, so no later reader should pay for it.
         drop(current.get());
         current
     }
 
     /// Follows a watch whose items are the values.
-    pub(crate) fn of_latest<S>(watch: S, value: T) -> Self
+    pub(crate) fn of_latest<S>(host: Host, watch: S, value: T) -> Self
     where
         S: Stream<Item = T> + Unpin + Send + 'static,
     {
-        Self::new(watch, value, |value, item| *value = Arc::new(item))
+        Self::new(host, watch, value, |value, item| *value = Arc::new(item))
     }
 }
 
@@ -67,10 +87,19 @@ impl<T> Current<T> {
     /// The value, which includes this node's own writes. The result does not change afterwards.
     ///
     /// While nothing changes, this only clones an [`Arc`]. The first call after a change locks the
-    /// node to fetch it, so calling it inside `Handle::read` deadlocks.
+    /// node to fetch it.
+    ///
+    /// # Panics
+    /// Inside `Handle::read` of the same node.
     #[must_use]
     pub fn get(&self) -> Arc<T> {
-        let follower = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        // The mistake must show in the first test, and not only after a change.
+        self.0.host.assert_unlocked();
+        let follower = &mut *self
+            .0
+            .follower
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         // A watch that assembles a large item in steps wakes itself after each.
         while follower.is_stale.0.swap(false, SeqCst) {
             let waker = Waker::from(Arc::clone(&follower.is_stale));

@@ -34,10 +34,18 @@ impl MapWatch {
     pub fn into_current(mut self) -> Current<Entries> {
         self.0.restart();
         self.0.waiter.wake_immediately();
-        Current::new(self, Entries::default(), |entries, update| match update {
-            MapUpdate::Snapshot(snapshot) => *entries = Arc::new(snapshot.into_iter().collect()),
-            MapUpdate::Changes(changes) => Arc::make_mut(entries).apply(changes),
-        })
+        let host = self.0.waiter.host().clone();
+        Current::new(
+            host,
+            self,
+            Entries::default(),
+            |entries, update| match update {
+                MapUpdate::Snapshot(snapshot) => {
+                    *entries = Arc::new(snapshot.into_iter().collect())
+                }
+                MapUpdate::Changes(changes) => Arc::make_mut(entries).apply(changes),
+            },
+        )
     }
 }
 
@@ -112,7 +120,8 @@ impl<T: DeserializeOwned + Send + Sync + 'static> JsonWatch<T> {
     pub fn into_current(mut self) -> Current<Option<T>> {
         self.0.restart();
         self.0.waiter.wake_immediately();
-        Current::new(self, None, |current, read| {
+        let host = self.0.waiter.host().clone();
+        Current::new(host, self, None, |current, read| {
             if let Ok(document) = read {
                 *current = Arc::new(document);
             }

@@ -83,7 +83,7 @@ impl MemberStateWatch {
     pub fn into_current(self) -> Current<Vec<MemberWithState>> {
         let members = self.item();
         self.waiter.wake_immediately();
-        Current::of_latest(self, members)
+        Current::of_latest(self.waiter.host().clone(), self, members)
     }
 
     fn set_members(&mut self, changes: ViewChanges) {

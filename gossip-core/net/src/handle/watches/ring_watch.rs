@@ -37,7 +37,7 @@ impl RingWatch {
     pub fn into_current(self) -> Current<Ring> {
         let ring = self.latest.clone().unwrap_or_else(|| Ring::new([]));
         self.waiter.wake_immediately();
-        Current::of_latest(self, ring)
+        Current::of_latest(self.waiter.host().clone(), self, ring)
     }
 }
 

@@ -55,7 +55,7 @@ impl MemberWatch {
     pub fn into_current(self) -> Current<Vec<MemberSnapshot>> {
         self.waiter.lock().member_views.repeat(self.waiter.id());
         self.waiter.wake_immediately();
-        Current::of_latest(self, Vec::new())
+        Current::of_latest(self.waiter.host().clone(), self, Vec::new())
     }
 }
 

@@ -55,8 +55,8 @@ pub(crate) struct Router {
     receivers: Consumers,
     sends: BTreeMap<MessageId, PendingSend>,
     first_id: u64,
-    /// Whether the node's own event queue has lost its consumer.
-    is_queue_closed: bool,
+    /// Whether the node's own event queue has a consumer that has begun to read it.
+    is_queue_read: bool,
     /// Whether a consumer of all queries has come or gone since the node last learned the topics.
     is_served_stale: bool,
 }
@@ -132,16 +132,24 @@ impl Router {
         self.is_served_stale |= self.unfiltered.remove(&id) && self.unfiltered.is_empty();
     }
 
-    /// Records that nothing reads the node's own event queue any more.
-    pub(crate) fn close_queue(&mut self, node: &mut Node) {
-        (self.is_queue_closed, self.is_served_stale) = (true, true);
-        node.close_message_events();
+    /// Records whether anything reads the node's own event queue. Only then does the node accept
+    /// messages and queries for it.
+    pub(crate) fn set_queue_read(&mut self, node: &mut Node, is_read: bool) {
+        self.is_queue_read = is_read;
+        self.is_served_stale = true;
+        node.set_message_events(is_read);
+        // Queries for withdrawn topics must not reach the queue.
+        node.divert_events();
+    }
+
+    pub(crate) const fn is_queue_read(&self) -> bool {
+        self.is_queue_read
     }
 
     /// The only topics whose queries have a consumer. `None` if one reads all events.
     fn served_topics(&self) -> Option<BTreeSet<Key>> {
         let has_subscriber = !self.unfiltered.is_empty();
-        (self.is_queue_closed && !has_subscriber).then(|| self.topics.keys().cloned().collect())
+        (!self.is_queue_read && !has_subscriber).then(|| self.topics.keys().cloned().collect())
     }
 
     pub(crate) fn next_event(&mut self, id: WaiterId) -> Option<Event> {
@@ -223,7 +231,7 @@ impl Router {
             topic.servers.remove(&id);
             topic.servers.is_empty()
         });
-        let is_refused = self.is_queue_closed || self.is_withdrawn(topic);
+        let is_refused = !self.is_queue_read || self.is_withdrawn(topic);
         if is_last && let Some((name, topic)) = self.topics.remove_entry(topic) {
             node.remove_served_topic(&name);
             for query in topic.queries {
@@ -286,7 +294,7 @@ impl Router {
     /// Distributes the events that the node has diverted, and wakes their consumers. It borrows
     /// the node mutably, which waits for map reads, only if there is something to do.
     pub(crate) fn route(&mut self, node: &mut Leased<Node>, waiters: &mut Waiters) {
-        if std::mem::take(&mut self.is_served_stale) && self.is_queue_closed {
+        if std::mem::take(&mut self.is_served_stale) {
             node.set_served_topics(self.served_topics());
         }
         while node.has_claimed_outcome()
@@ -308,8 +316,8 @@ impl Router {
             self.publish(node, &event, waiters);
             node.queue_event(event);
         }
-        // Once its queue is closed, the node refuses withdrawn topics by itself.
-        let must_refuse = !self.withdrawn.is_empty() && !self.is_queue_closed;
+        // While its queue is not read, the node refuses withdrawn topics by itself.
+        let must_refuse = !self.withdrawn.is_empty() && self.is_queue_read;
         let has_consumer = !self.subscriptions.is_empty()
             || !self.open_queries.is_empty()
             || !self.topics.is_empty();

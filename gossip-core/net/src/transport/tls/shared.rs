@@ -16,6 +16,7 @@ use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 use super::credentials::{Credentials, Snapshot};
 use super::verifier::Role;
 use crate::config::tls::{TlsCause, TlsError, TlsFiles, TlsStatus};
+use crate::logging::queued_logger;
 
 /// How long changed files must stay the same before the watcher loads them. A bundle that is cut
 /// between two certificates is valid, so only its stability shows that it is complete.
@@ -69,7 +70,7 @@ impl Shared {
             state: Mutex::new(State {
                 credentials: Arc::new(credentials),
                 status: TlsStatus::default(),
-                logger: Logger::new(node),
+                logger: queued_logger(node),
             }),
             reloading: Mutex::new(()),
             _stop: stop,

@@ -1,7 +1,7 @@
 //! The log of a running agent: events on standard output, and `tracing` records on standard error.
 //!
 //! Each stream has a bounded queue and its own thread. Nothing here waits for a reader, except
-//! [`flush`] and [`reply`], so records may be logged under the node's lock.
+//! [`flush`] and [`reply`].
 
 mod destination;
 mod level;
@@ -167,6 +167,8 @@ pub(crate) fn dropped() -> [(&'static str, u64); 2] {
 
 /// Waits at most `timeout` for each stream to write its queued lines.
 pub(crate) fn flush(timeout: Duration) {
+    // The libraries' records reach the subscriber through a queue of their own.
+    gossip_net::internal::flush_log(timeout);
     let flush = |stream: &OnceLock<Stream>| stream.get().is_none_or(|s| s.queue.flush(timeout));
     if !flush(&STDOUT) {
         let sentence = "standard output is blocked: exiting without its last lines";

@@ -1,14 +1,11 @@
-//! A bounded queue of lines, with a thread that writes them. Producers never wait for the reader.
+//! A thread that writes the lines of a bounded queue. Producers never wait for the stream's reader.
 
-use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Write};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{mem, thread};
 
-/// The maximum size of a write that holds several lines. Linux writes this much to a pipe
-/// atomically, so the lines of two streams that share a pipe do not mix.
-const MAX_BATCH_BYTES: usize = 4096;
+use gossip_net::internal::log_queue::{Entry, LogQueue, MAX_BATCH_BYTES};
 
 /// The pause before retrying a write to a full stream that was inherited in non-blocking mode.
 const NONBLOCKING_RETRY: Duration = Duration::from_millis(10);
@@ -25,41 +22,9 @@ pub(crate) struct Hooks {
     pub(crate) on_error: fn(&io::Error),
 }
 
-/// The producers' side of the queue.
+/// The producers' side of the queue. A line has no final line break.
 #[derive(Clone, Debug)]
-pub(crate) struct Queue(Arc<Shared>);
-
-#[derive(Debug)]
-struct Shared {
-    /// The queue accepts a line of any size while it holds fewer bytes than this.
-    limit: usize,
-    state: Mutex<State>,
-    filled: Condvar,
-    drained: Condvar,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    entries: VecDeque<Entry>,
-    bytes: usize,
-    /// The lines dropped since the queue filled up. While there are any, it accepts no others, so
-    /// a slow reader sees a few long gaps.
-    gap: u64,
-    /// All lines dropped so far.
-    dropped: u64,
-    /// Whether the writer holds entries that it has not written yet.
-    is_writing: bool,
-    /// Whether the reader may be waiting for a queued line before it sends its next command.
-    has_reply: bool,
-}
-
-#[derive(Debug)]
-enum Entry {
-    /// Text without its final line break.
-    Line(String),
-    /// A number of dropped lines.
-    Gap(u64),
-}
+pub(crate) struct Queue(Arc<LogQueue<String>>);
 
 impl Queue {
     /// Starts a thread that writes the queued lines to `out`, which must be unbuffered.
@@ -69,12 +34,7 @@ impl Queue {
         out: impl Write + Send + 'static,
         hooks: Hooks,
     ) -> io::Result<Self> {
-        let shared = Arc::new(Shared {
-            limit,
-            state: Mutex::default(),
-            filled: Condvar::new(),
-            drained: Condvar::new(),
-        });
+        let shared = Arc::new(LogQueue::new(limit));
         let writer = Writer {
             shared: Arc::clone(&shared),
             out,
@@ -89,104 +49,32 @@ impl Queue {
     }
 
     /// Queues a line, or drops and counts it if the queue is full.
-    pub(crate) fn push(&self, line: String) {
-        let mut state = self.0.lock();
-        if self.0.is_full(&state) {
-            state.gap += 1;
-            state.dropped += 1;
-        } else {
-            self.0.append(state, line);
-        }
+    pub(crate) fn push(&self, mut line: String) {
+        line.shrink_to_fit();
+        let bytes = line.len();
+        self.0.push(line, bytes);
     }
 
     /// Queues a line, and waits for space if the queue is full.
-    pub(crate) fn push_or_wait(&self, line: String) {
-        let shared = &self.0;
-        let state = (shared.drained).wait_while(shared.lock(), |state| shared.is_full(state));
-        let mut state = state.unwrap_or_else(PoisonError::into_inner);
-        state.has_reply = true;
-        shared.append(state, line);
-        shared.filled.notify_one();
+    pub(crate) fn push_or_wait(&self, mut line: String) {
+        line.shrink_to_fit();
+        let bytes = line.len();
+        self.0.push_or_wait(line, bytes);
     }
 
     /// The number of lines dropped because the queue was full or a write failed.
     pub(crate) fn dropped(&self) -> u64 {
-        self.0.lock().dropped
+        self.0.dropped()
     }
 
     /// Waits at most `timeout` until all lines are written. Returns whether they are.
     pub(crate) fn flush(&self, timeout: Duration) -> bool {
-        let is_busy = |state: &mut State| state.is_writing || !state.entries.is_empty();
-        let waited = (self.0.drained).wait_timeout_while(self.0.lock(), timeout, is_busy);
-        !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
+        self.0.flush(timeout)
     }
-}
-
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn is_full(&self, state: &State) -> bool {
-        state.gap > 0 || state.bytes >= self.limit
-    }
-
-    fn append(&self, mut state: MutexGuard<'_, State>, mut line: String) {
-        line.shrink_to_fit();
-        state.bytes += cost(&line);
-        state.entries.push_back(Entry::Line(line));
-        let is_writer_idle = !state.is_writing;
-        drop(state);
-        if is_writer_idle {
-            self.filled.notify_one();
-        }
-    }
-
-    /// Waits briefly for more lines, unless there are enough for a write or a reply arrives.
-    fn gather(&self) {
-        let state = self.lock();
-        if state.bytes < MAX_BATCH_BYTES && !state.has_reply {
-            drop(self.filled.wait_timeout(state, COALESCING_PERIOD));
-        }
-    }
-
-    /// Waits for entries, and takes as many as fit one write.
-    fn next_batch(&self) -> Vec<Entry> {
-        let mut state = self.lock();
-        state.is_writing = false;
-        self.drained.notify_all();
-        let state = self.filled.wait_while(state, |s| s.entries.is_empty());
-        let mut state = state.unwrap_or_else(PoisonError::into_inner);
-        state.is_writing = true;
-        let (mut batch, mut size) = (Vec::new(), 0);
-        while let Some(entry) = state.entries.front() {
-            let bytes = match entry {
-                Entry::Line(line) => cost(line),
-                Entry::Gap(_) => 0,
-            };
-            size += bytes;
-            if size > MAX_BATCH_BYTES && !batch.is_empty() {
-                break;
-            }
-            state.bytes -= bytes;
-            batch.extend(state.entries.pop_front());
-        }
-        state.has_reply &= !state.entries.is_empty();
-        if state.gap > 0 && state.bytes <= self.limit / 2 {
-            let gap = mem::take(&mut state.gap);
-            state.entries.push_back(Entry::Gap(gap));
-        }
-        batch
-    }
-}
-
-/// The memory that a queued line takes.
-fn cost(line: &str) -> usize {
-    line.len() + size_of::<Entry>()
 }
 
 struct Writer<W> {
-    shared: Arc<Shared>,
+    shared: Arc<LogQueue<String>>,
     out: W,
     hooks: Hooks,
     /// The rest of a line that a failed write cut short. It goes first, so that lines stay whole.
@@ -207,19 +95,19 @@ impl<W: Write> Writer<W> {
             self.write_batch(&batch);
             let previous = mem::replace(&mut written_at, Instant::now());
             if written_at - previous < 2 * COALESCING_PERIOD {
-                self.shared.gather();
+                self.shared.gather(COALESCING_PERIOD);
             }
         }
     }
 
-    fn write_batch(&mut self, batch: &[Entry]) {
+    fn write_batch(&mut self, batch: &[Entry<String>]) {
         let mut bytes = mem::take(&mut self.unfinished);
         bytes.reserve(MAX_BATCH_BYTES);
         let mut starts = Vec::with_capacity(batch.len());
         for entry in batch {
             starts.push(bytes.len());
             match entry {
-                Entry::Line(line) => bytes.extend(line.as_bytes()),
+                Entry::Item(line) => bytes.extend(line.as_bytes()),
                 Entry::Gap(lines) => bytes.extend((self.hooks.gap)(*lines).as_bytes()),
             }
             bytes.push(b'\n');
@@ -233,9 +121,9 @@ impl<W: Write> Writer<W> {
         self.unfinished = bytes.split_off(written);
         for entry in batch.iter().skip(begun) {
             match entry {
-                Entry::Line(_) => {
+                Entry::Item(_) => {
                     self.lost += 1;
-                    self.shared.lock().dropped += 1;
+                    self.shared.on_dropped();
                 }
                 Entry::Gap(lines) => self.lost += lines,
             }
@@ -263,6 +151,8 @@ fn write_all(out: &mut impl Write, bytes: &[u8]) -> Result<(), (usize, io::Error
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Mutex;
+
     use super::*;
 
     const PATIENCE: Duration = Duration::from_secs(30);
@@ -309,7 +199,7 @@ mod tests {
         let blocked = disk.0.lock().unwrap();
         (0..500).for_each(|n| queue.push(n.to_string()));
         assert!(!queue.flush(Duration::ZERO));
-        assert!(queue.0.lock().bytes < 1100);
+        assert!(queue.0.bytes() < 1100);
         drop(blocked);
         let (mut next, mut gaps) = (0, 0);
         for line in written(&queue, &disk).lines() {
