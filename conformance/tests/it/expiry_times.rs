@@ -383,10 +383,82 @@ fn two_nodes_agree_on_a_ttl_although_only_one_has_known_a_majority() {
         cluster.pass(2 * MINUTE);
         put_for(&mut cluster, 2, "lease", 10 * SECOND);
         let reads = |it: &Cluster| [1, 2].map(|at| it.node(at).get(&key("lease")).is_some());
-        cluster.pass(9900 * MILLI);
+        // It begins by the later clock, and ends by the earlier one.
+        cluster.pass(34_900 * MILLI);
         assert_eq!(reads(&cluster), [true; 2], "{restarted}");
         cluster.pass(200 * MILLI);
         assert_eq!(reads(&cluster), [false; 2], "{restarted}");
+    }
+}
+
+#[test]
+fn a_fast_clock_changes_no_ttl_of_its_only_peer() {
+    let mut cluster = Cluster::of(2).form();
+    cluster.set_clock(0, 25_000);
+    cluster.pass(2 * MINUTE);
+    assert_ttl_is_exact(&mut cluster, |_| ());
+}
+
+#[test]
+fn no_lease_ends_early_while_the_third_node_comes_and_goes() {
+    type Step = fn(&mut Cluster, u32);
+    let scenarios: [(&str, Step); 4] = [
+        ("loss", |cluster, period| {
+            if period == 0 {
+                cluster.disturb(Scope::Everywhere, Effect::Loss(0.1));
+            }
+        }),
+        ("restart of the slow node", |cluster, period| {
+            if period == 1 {
+                cluster.restart(2);
+                cluster.pass(SECOND);
+            }
+        }),
+        ("crash loop", |cluster, period| {
+            if period % 6 == 5 {
+                cluster.restart(0);
+                cluster.pass(2 * SECOND);
+                cluster.leave(0);
+            }
+        }),
+        ("return", |cluster, period| {
+            if period == 15 {
+                put_for(cluster, 2, "last", 20 * SECOND);
+                cluster.restart(0);
+                cluster.pass(19 * SECOND);
+                assert_eq!(readers(cluster, "last"), 3);
+            }
+        }),
+    ];
+    for (scenario, step) in scenarios {
+        for seed in 0..3 {
+            let mut cluster = Cluster::of(3).seeds(0..3).seed(seed).form();
+            cluster.set_clock(2, -25_000);
+            cluster.pass(MINUTE);
+            cluster.leave(0);
+            for period in 0..20 {
+                step(&mut cluster, period);
+                let name = format!("lease/{period}");
+                put_for(&mut cluster, 2, &name, 10 * SECOND);
+                cluster.pass(8 * SECOND);
+                let lease = cluster.node(1).get(&key(&name));
+                assert!(lease.is_some(), "{name}, {scenario}, seed {seed}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_put_replaces_a_counter_of_several_nodes() {
+    let mut cluster = Cluster::of(3).form();
+    for number in cluster.numbers() {
+        cluster.command(number, Command::add_with_ttl(key("hits"), 1, MINUTE));
+    }
+    cluster.pass(SECOND);
+    cluster.put(0, "hits", "closed");
+    cluster.pass(2 * MINUTE);
+    for number in cluster.numbers() {
+        assert_eq!(cluster.read(number, "hits"), ["closed"]);
     }
 }
 

@@ -50,11 +50,14 @@ impl Run<'_> {
         view.expiries().any(|expiry| range.contains(&expiry))
     }
 
-    /// When a TTL begins, after [`read_clock`](Self::read_clock): at that clock or the wall clock.
+    /// When a TTL begins, after [`read_clock`](Self::read_clock): at that clock, at the wall clock,
+    /// or at the later clock of a peer.
     pub(super) fn ttl_start(&self, at: usize) -> Checked<u64> {
         let node = self.cluster.node(at);
         let (start, clock) = (node.ttl_start().as_millis(), node.expiry_time().as_millis());
-        if start != clock && start != self.wall(at) {
+        let is_sampled = |wall: u64| (wall - MAX_SAMPLE_AGE..=wall + 1).contains(&start);
+        let is_later_peer = start > self.wall(at) && self.walls().any(is_sampled);
+        if start != clock && start != self.wall(at) && !is_later_peer {
             let detail = format!("n{at} begins a TTL at {start}, and reads by {clock}");
             return fail(Flaw::Mistimed, detail);
         }

@@ -149,7 +149,10 @@ impl Run<'_> {
     ) -> Checked<bool> {
         let node = self.cluster.node(at);
         let before = (node.map().own(), node.map().frontier(node.map().own()));
-        let has_siblings = node.siblings(&key(name)).len() > 1;
+        let siblings = node.siblings(&key(name));
+        let has_siblings =
+            siblings.len() > 1 && siblings.iter().any(|it| it.policy != Policy::Merge);
+        drop(siblings);
         let saw = self.keys[name].known_to(node.map());
         match self.cluster.ask(at, command) {
             Ok(()) => {}

@@ -259,7 +259,15 @@ impl ClockSkew {
             return None;
         }
         match *offsets.as_slice() {
-            [earlier, _] => Some((earlier, Basis::LonePeer)),
+            [earlier, later] => {
+                let has_third_member = members.table.len() > 2;
+                let lead_ms = if has_third_member {
+                    later.unsigned_abs()
+                } else {
+                    0
+                };
+                Some((earlier, Basis::LonePeer { lead_ms }))
+            }
             [_, _, _, ..] => {
                 // Both halves of a tie must choose alike. The later clock shortens no TTL.
                 let median = offsets.get(offsets.len().div_euclid(2))?;
@@ -275,10 +283,27 @@ impl ClockSkew {
         self.delay.on_pong(env, from, token);
     }
 
-    /// The time at which a TTL begins (rule M4): the local one, unless a majority outvotes it
-    /// within the allowed skew.
+    /// The time at which a TTL begins (rule M4).
+    ///
+    /// While a third member is away, that is the later of the two clocks. The peer may still read by
+    /// the former majority's time, and the next majority may confirm either clock.
     #[cfg(feature = "map")]
     pub(crate) fn ttl_start(&self, env: &Env) -> UnixTime {
+        let time = self.corrected_time(env);
+        let Some(Basis::LonePeer { lead_ms }) = self.steady.get(env).map(|it| it.basis) else {
+            return time;
+        };
+        let lead = Duration::from_millis(lead_ms);
+        if lead > TOLERATED_LAG && lead <= env.config.max_clock_skew {
+            time.saturating_add(lead)
+        } else {
+            time
+        }
+    }
+
+    /// The local time, unless a majority outvotes it within the allowed skew.
+    #[cfg(feature = "map")]
+    fn corrected_time(&self, env: &Env) -> UnixTime {
         let own = env.clock.wall(env.now);
         let estimate = self.steady.get(env);
         let Some(estimate) = estimate.filter(|it| it.basis == Basis::Majority) else {
@@ -299,8 +324,8 @@ impl ClockSkew {
         }
     }
 
-    /// The time by which reads decide expiry (rule M4): the one at which a TTL begins, or that of the
-    /// peers if it is earlier.
+    /// The time by which reads decide expiry (rule M4): the corrected local one, or that of the peers
+    /// if it is earlier.
     #[cfg(feature = "map")]
     pub(crate) fn expiry_time(&self, env: &Env, members: &Members) -> UnixTime {
         let own = env.clock.wall(env.now);
@@ -311,7 +336,7 @@ impl ClockSkew {
         if peers.saturating_add(samples::MAX_NETWORK_DELAY) < own {
             peers
         } else {
-            self.ttl_start(env)
+            self.corrected_time(env)
         }
     }
 

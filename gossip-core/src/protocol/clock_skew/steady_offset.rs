@@ -17,7 +17,10 @@ const MAX_AGE_INTERVALS: u32 = 60;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Basis {
     /// The only peer, which may be the wrong one of the two.
-    LonePeer,
+    LonePeer {
+        /// How far the peer's clock is ahead, if a third member could confirm it. Otherwise zero.
+        lead_ms: u64,
+    },
     /// Enough peers to outvote the local clock.
     Majority,
 }
@@ -41,8 +44,8 @@ impl Estimate {
 #[derive(Debug, Default)]
 pub(super) struct SteadyOffset {
     estimate: Option<Estimate>,
-    /// Since when all medians have been lower, the highest of them, and their basis.
-    lower: Option<(Instant, i64, Basis)>,
+    /// Since when all medians have been lower, and the highest of them.
+    lower: Option<(Instant, i64)>,
     has_had_majority: bool,
 }
 
@@ -56,7 +59,7 @@ impl SteadyOffset {
 
     /// Whether one peer has taken the place of a majority.
     pub(super) fn has_lost_majority(&self) -> bool {
-        self.has_had_majority && self.estimate.is_some_and(|it| it.basis == Basis::LonePeer)
+        self.has_had_majority && self.estimate.is_some_and(|it| it.basis != Basis::Majority)
     }
 
     /// Restarts the wait for lower medians.
@@ -65,19 +68,16 @@ impl SteadyOffset {
     }
 
     pub(super) fn on_median(&mut self, env: &Env, median: i64, basis: Basis) {
-        let floor = self.estimate.map_or(median, |it| it.offset_ms.min(0));
-        // A median of the former majority would stay the highest, and delay the fall to a lone peer.
-        let lower = self.lower.filter(|(.., it)| *it == basis);
-        let (since, highest, _) = lower.unwrap_or((env.now, median, basis));
-        let highest = highest.max(median);
-        self.lower = (median < floor).then_some((since, highest, basis));
-        // One peer must not move the clock while the others restart. Its lower medians count
-        // meanwhile, so that both nodes change their clocks at the same time.
+        // One peer must not move the clock while the others restart.
         let is_majority = |it: Estimate| it.basis == Basis::Majority && it.is_recent(env);
-        if basis == Basis::LonePeer && self.estimate.is_some_and(is_majority) {
+        if basis != Basis::Majority && self.estimate.is_some_and(is_majority) {
             return;
         }
         self.has_had_majority |= basis == Basis::Majority;
+        let floor = self.estimate.map_or(median, |it| it.offset_ms.min(0));
+        let (since, highest) = self.lower.unwrap_or((env.now, median));
+        let highest = highest.max(median);
+        self.lower = (median < floor).then_some((since, highest));
         let offset_ms = if median >= floor {
             median
         } else if env.now - since >= env.intervals(FALL_INTERVALS) {

@@ -256,7 +256,11 @@ impl Map {
     ) -> (usize, usize) {
         let key = key.as_str().as_bytes();
         let first = self.first_of(key);
-        let siblings = first.map_or(0, |first| self.read(first).len());
+        let mut siblings = first.map_or(0, |first| self.read(first).len());
+        // The subtotals of a counter read as one value.
+        if siblings > 1 && self.count(key).is_some() {
+            siblings = 1;
+        }
         let put = Put {
             value,
             ..Put::delete(Policy::LastWriteWins)
