@@ -164,6 +164,8 @@ impl Map {
         bytes: Box<[u8]>,
     ) -> Option<WriteSlot> {
         let write = Write::parse(&bytes)?;
+        #[cfg(feature = "unstable-hosting")]
+        self.preserve(write.key);
         let (version, dies) = (write.version, write.dies_at());
         let (has_value, size) = (write.value.is_some(), bytes.len());
         self.has_had_merge_writes |= write.policy == Policy::Merge;
@@ -270,6 +272,8 @@ impl Map {
 
     /// Drops a write of the key at `key_pos`. Returns whether it was the key's last write.
     pub(super) fn unlink(&mut self, key_pos: KeyPosition, slot: WriteSlot) -> bool {
+        #[cfg(feature = "unstable-hosting")]
+        self.preserve_key_of(slot);
         let own = self.logs.slot(self.own);
         if let Some(held) = self.writes.get(slot)
             && Some(held.log) == own

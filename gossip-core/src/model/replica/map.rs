@@ -22,6 +22,8 @@ use super::storage::slab::{Held, WriteSlot};
 use super::storage::write_table::WriteTable;
 use super::store::unstored::{Source, Unstored};
 use super::watch::change_queue::ChangeQueue;
+#[cfg(feature = "unstable-hosting")]
+use super::watch::listing_set::Listings;
 use super::watch::section_watches::SectionWatches;
 use super::watch::watch_set::KeyWatches;
 use super::write::{MAX_CONTEXT_DOTS, Write};
@@ -73,6 +75,8 @@ pub struct Map {
     pub(super) changes: ChangeQueue,
     pub(super) watches: KeyWatches,
     pub(super) section_watches: SectionWatches,
+    #[cfg(feature = "unstable-hosting")]
+    pub(super) listings: Listings,
     pub(super) unstored: Unstored,
 
     /// The number of remote writes applied.
@@ -111,6 +115,8 @@ impl Map {
             changes: ChangeQueue::new(changes),
             watches: KeyWatches::default(),
             section_watches: SectionWatches::default(),
+            #[cfg(feature = "unstable-hosting")]
+            listings: Listings::default(),
             unstored: Unstored::default(),
             merged: 0,
             atomic_batches: 0,

@@ -69,7 +69,7 @@
 //! | `push` | Pushed batches |
 //! | `delta` | Requesting, sending, receiving and merging deltas |
 //! | `gc` | Expiry, collection and pruning |
-//! | `watch` | Change events and prefix watches |
+//! | `watch` | Change events, prefix watches and listings |
 //! | `section`, `member_state` | Member state, under reserved keys |
 //! | `store` | Persistence |
 //! | `work`, `budget`, `overhead` | Limits on the work per step and the memory per datagram |
@@ -138,6 +138,10 @@ pub(crate) use storage::paged::accesses;
 #[cfg(feature = "store")]
 pub use store::stored::StoredReplica;
 pub use watch::change_queue::{Conflict, DroppedValue, MapChange, ValueChange};
+#[cfg(feature = "unstable-hosting")]
+pub use watch::key_copy::KeyCopy;
+#[cfg(feature = "unstable-hosting")]
+pub use watch::listing::ListingPage;
 #[cfg(feature = "map")]
 pub(crate) use watch::section_watches::SectionWatches;
 #[cfg(feature = "unstable-hosting")]

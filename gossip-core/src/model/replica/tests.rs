@@ -11,6 +11,8 @@ mod expiry;
 mod failures;
 mod large_writes;
 mod laws;
+#[cfg(feature = "unstable-hosting")]
+mod listings;
 mod losers;
 mod memory;
 mod recent_batches;

@@ -3,7 +3,7 @@
 use crate::base::key_value::{Key, Value};
 use crate::base::time::{Instant, UnixTime};
 use crate::context::Timer;
-use crate::model::replica::Reading;
+use crate::model::replica::{KeyCopy, ListingPage, Reading};
 use crate::node::machine::Node;
 
 /// Reads of the shared map, and watches of its prefixes.
@@ -56,6 +56,23 @@ pub trait HostedMap {
 
     /// Takes one changed key of a watch, with its current value.
     fn poll_watch(&mut self, id: u64) -> Option<(Key, Option<Value>)>;
+
+    /// Copies a key with all its values. `None` if it has none.
+    fn copy_key(&self, key: &str) -> Option<KeyCopy>;
+
+    /// Begins to list a prefix as it is now. Returns `false` while a delta has yet to commit: try
+    /// again after the node's next input.
+    ///
+    /// A listing saves the keys that change before it has read them. If all listings together
+    /// exceed `max_saved_bytes`, the largest is given up.
+    fn begin_listing(&mut self, id: u64, prefix: &str, max_saved_bytes: usize) -> bool;
+
+    /// Reads the next page of a listing. It ends after `max_keys` keys, or with the key that takes
+    /// it to `max_bytes`. `None` if the listing was given up.
+    fn read_listing(&mut self, id: u64, max_keys: usize, max_bytes: usize) -> Option<ListingPage>;
+
+    /// Ends a listing.
+    fn end_listing(&mut self, id: u64);
 }
 
 impl HostedMap for Node {
@@ -120,5 +137,23 @@ impl HostedMap for Node {
 
     fn poll_watch(&mut self, id: u64) -> Option<(Key, Option<Value>)> {
         self.shared_map.map_mut().poll_watch(id)
+    }
+
+    fn copy_key(&self, key: &str) -> Option<KeyCopy> {
+        self.shared_map.map().copy_key(key)
+    }
+
+    fn begin_listing(&mut self, id: u64, prefix: &str, max_saved_bytes: usize) -> bool {
+        let map = self.shared_map.map_mut();
+        map.begin_listing(id, prefix, max_saved_bytes)
+    }
+
+    fn read_listing(&mut self, id: u64, max_keys: usize, max_bytes: usize) -> Option<ListingPage> {
+        let map = self.shared_map.map_mut();
+        map.read_listing(id, max_keys, max_bytes)
+    }
+
+    fn end_listing(&mut self, id: u64) {
+        self.shared_map.map_mut().end_listing(id);
     }
 }

@@ -23,7 +23,7 @@ pub use super::members_revision::MembersRevision;
 pub use crate::api::seed::split_host_port;
 pub use crate::base::key_value::OFFER_PREFIX;
 pub use crate::base::query_id::MAX_QUERY_TIMEOUT;
-pub use crate::model::replica::MAX_CHANGED_KEYS;
+pub use crate::model::replica::{KeyCopy, ListingPage, MAX_CHANGED_KEYS};
 pub use crate::protocol::query::NoAnswer;
 pub use effect::Effect;
 pub use events::HostedEvents;

@@ -51,7 +51,7 @@ impl Map {
     /// values may grow: see [`ApplyLimits::bytes`].
     ///
     /// [`ApplyLimits::bytes`]: super::super::ApplyLimits::bytes
-    pub(super) fn begin_merge(
+    pub(in crate::model::replica) fn begin_merge(
         &mut self,
         delta: ReceivedDelta,
         latest: Stamp,
@@ -269,6 +269,8 @@ impl Map {
 
     /// Removes a write from the map as it will be after the commit.
     fn drop_at_commit(&mut self, merge: &mut Merge, key_pos: KeyPosition, slot: WriteSlot) {
+        #[cfg(feature = "unstable-hosting")]
+        self.preserve_key_of(slot);
         if let Some(held) = self.writes.get(slot)
             && let Some(origin) = self.origin_of(held)
         {

@@ -219,6 +219,8 @@ impl Map {
     /// Turns a value with a TTL into a tombstone, and queues an event if the key now reads
     /// differently.
     fn erase(&mut self, slot: WriteSlot) {
+        #[cfg(feature = "unstable-hosting")]
+        self.preserve_key_of(slot);
         let Some(held) = self.writes.get(slot) else {
             debug_assert!(false, "the index lists held writes");
             return;
