@@ -2,11 +2,13 @@
 //!
 //! **Not covered by the compatibility promise.** They pin the exact version of this crate.
 
+pub use gossip_core::hosting::{HostedMap, KeyCopy};
 #[cfg(feature = "json")]
 pub use serde::{Serialize, de::DeserializeOwned};
 
 #[cfg(feature = "serde")]
 pub use crate::config::file as config_file;
+pub use crate::handle::views::paged_listing::PagedListing;
 pub use crate::handle::views::paging::read_bounded_page;
 pub use crate::host::hand_over::Replication;
 pub use crate::host::park::{block_on, complete};

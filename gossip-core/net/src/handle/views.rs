@@ -2,6 +2,7 @@
 
 pub(crate) mod listing;
 pub(crate) mod map_view;
+pub(crate) mod paged_listing;
 pub(crate) mod paging;
 pub(crate) mod prefix_delete;
 pub(crate) mod shared_set;
