@@ -22,7 +22,7 @@ pub(crate) struct MapEntry {
     pub(crate) bytes: usize,
     #[serde(default)]
     pub(crate) truncated: bool,
-    /// In a preview, the number of the key's values if it has several.
+    /// In a list of keys, the number of the key's values if it has several.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) siblings: Option<usize>,
     #[serde(default)]

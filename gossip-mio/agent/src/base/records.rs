@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 use data_encoding::BASE64;
 use gossip_mio::gossip_core::map::Reading;
 use gossip_mio::gossip_core::{Key, Node, Policy, UnixTime, Value};
+use gossip_net::internal::KeyCopy;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_path_to_error::Segment;
@@ -94,14 +95,10 @@ fn is_integer(value: &[u8]) -> bool {
 }
 
 /// The lines of a key: its newest value or its total, then each older sibling that differs.
-pub(crate) fn export_lines(
-    node: &Node,
-    key: &str,
-    newest: &Reading<'_>,
-) -> Option<Vec<RecordLine>> {
-    let key = Key::new(key).ok()?;
+pub(crate) fn export_lines(copy: &KeyCopy) -> Vec<RecordLine> {
+    let newest = &copy.newest();
     let line = |reading: &Reading<'_>| RecordLine {
-        key: Some(key.clone()),
+        key: Some(copy.key().clone()),
         value: Some(reading.to_value()),
         policy: Some(reading.policy).filter(|policy| *policy != Policy::default()),
         expires_ms: expires_ms(reading),
@@ -115,10 +112,10 @@ pub(crate) fn export_lines(
     }
     // The next increment of its writer includes a start value, so that needs receipts too.
     if newest.policy == Policy::Merge && is_integer(newest.value) {
-        first.receipts = BASE64.encode(&node.counter_receipts(&key));
+        first.receipts = BASE64.encode(copy.receipts());
     }
     let mut older = Vec::new();
-    for other in node.siblings(&key) {
+    for other in copy.siblings() {
         if total.is_some() || other.value == newest.value {
             // The key lasts as long as any of the writes that this line stands for.
             let both = first.expires_ms.zip(expires_ms(&other));
@@ -130,7 +127,7 @@ pub(crate) fn export_lines(
             });
         }
     }
-    Some([first].into_iter().chain(older).collect())
+    [first].into_iter().chain(older).collect()
 }
 
 /// When an imported value expires.

@@ -227,8 +227,7 @@ impl Link {
 
     /// Sends a `GET` request and returns the whole body.
     pub(crate) fn bytes(&self, target: &str) -> Result<Vec<u8>, Failure> {
-        let (length, mut stream) =
-            self.once_synced(target, |target| self.request(whole("GET", target, &[])))?;
+        let (length, mut stream) = self.download_with_length(target)?;
         let mut bytes = Vec::new();
         let read = stream.read_to_end(&mut bytes);
         match Some(read.map_err(|e| self.broken(&e))?) == length {
@@ -240,6 +239,14 @@ impl Link {
     /// Sends a `GET` request and returns the body as a stream.
     pub(crate) fn download(&self, target: &str) -> Result<Stream, Failure> {
         self.ask("GET", target, &[])
+    }
+
+    /// Like [`download`](Self::download), with the length of the body if the agent states it.
+    pub(crate) fn download_with_length(
+        &self,
+        target: &str,
+    ) -> Result<(Option<usize>, Stream), Failure> {
+        self.once_synced(target, |target| self.request(whole("GET", target, &[])))
     }
 
     /// Sends a `POST` request whose body is not held in memory.
@@ -328,6 +335,15 @@ impl Link {
         stream.socket.set_read_timeout(timeout)?;
         stream.socket.set_write_timeout(timeout)?;
         Ok(stream)
+    }
+
+    /// The failure of a long response that has ended early. `what` is its name, such as `export`.
+    pub(crate) fn incomplete(&self, what: &str, error: &io::Error) -> Failure {
+        let cause = match !message::is_timeout(error) && self.is_alive() {
+            true => "the agent has given it up: check the agent's log, and retry".to_owned(),
+            false => self.broken(error).to_string(),
+        };
+        Failure::NoAgent(format!("the {what} is incomplete, because {cause}"))
     }
 
     /// Converts an I/O error on the connection into a failure with a remedy.

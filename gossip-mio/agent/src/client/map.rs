@@ -6,7 +6,7 @@ use clap::Args;
 use gossip_mio::gossip_core::{Key, MAX_KEY};
 
 use super::events::{Span, follow, read_stream};
-use super::link::{Link, Received, encoded};
+use super::link::{Link, Received, encoded, next_as};
 use super::listing::{LongArray, LongTable};
 use super::print::screen;
 use super::summary::age;
@@ -47,8 +47,10 @@ pub(crate) struct Get {
 
 /// List map keys with their values, writers and remaining TTLs
 ///
-/// Values over 1024 bytes are shortened and shown with their size. --json has them in full. A table
-/// over 1 MiB is buffered in a private temporary file, or in memory if that cannot be written.
+/// The list is the agent's map at one instant. A key with siblings shows its newest value and their
+/// number. Values over 1024 bytes are shortened and shown with their size. --json has them in full.
+/// A table over 1 MiB is buffered in a private temporary file, or in memory if that cannot be
+/// written.
 #[derive(Args, Debug)]
 pub(crate) struct Ls {
     /// Only keys with this prefix
@@ -137,19 +139,29 @@ impl Ls {
     ) -> Result<(), Failure> {
         let link = self.sync.apply(self.client.link()?);
         let prefix = encoded(&self.prefix);
-        let mut after = String::new();
+        let mut range = "all".to_owned();
         loop {
-            let page = link.get_as::<Vec<MapEntry>>(&format!(
-                "/v1/map?prefix={prefix}&after={after}{parameters}"
-            ))?;
-            if after.is_empty() {
+            let target = format!("/v1/map?prefix={prefix}&{range}{parameters}");
+            let (length, mut pages) = link.download_with_length(&target)?;
+            if range == "all" {
                 warn_if_unsynced(&link)?;
             }
-            let Some(last) = page.last() else {
-                return Ok(());
+            let mut last_key = None;
+            while let Some(page) =
+                next_as::<Vec<MapEntry>>(&mut pages).map_err(|e| link.incomplete("listing", &e))?
+            {
+                let Some(last) = page.last() else {
+                    return Ok(());
+                };
+                last_key = Some(encoded(&last.key));
+                visit(&page)?;
+            }
+            // A stream that ends before its empty page was cut. A response with a length is the
+            // single page of an agent that has not been restarted since an upgrade.
+            let (Some(_), Some(after)) = (length, last_key) else {
+                return Err(link.incomplete("listing", &io::ErrorKind::UnexpectedEof.into()));
             };
-            after = encoded(&last.key);
-            visit(&page)?;
+            range = format!("after={after}");
         }
     }
 }

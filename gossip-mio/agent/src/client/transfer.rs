@@ -22,8 +22,8 @@ use crate::output::report::print_diagnostic;
 /// Write the shared map to standard output as JSON Lines
 ///
 /// Each line is one key, with its policy and expiry time, or a counter's total. Older siblings
-/// follow on lines of their own. The export is not a snapshot: it may include writes that are made
-/// while it runs. If the agent stops answering, the export fails. It also fails if the agent has
+/// follow on lines of their own. The export is the agent's map at one instant, so it has all of a
+/// batch or none. If the agent stops answering, the export fails. It also fails if the agent has
 /// not synced the map, or if none of its seeds answers. An export that has failed or was cut is
 /// refused by gossip import.
 #[derive(Args, Debug)]
@@ -87,10 +87,8 @@ impl Export {
         let mut progress = Progress::beside_output();
         let mut lines = 0;
         loop {
-            let chunk = message::read_chunk(&mut body).map_err(|error| {
-                let cause = link.broken(&error);
-                Failure::NoAgent(format!("the export is incomplete, because {cause}"))
-            })?;
+            let chunk =
+                message::read_chunk(&mut body).map_err(|e| link.incomplete("export", &e))?;
             if chunk.is_empty() {
                 return Ok(out.flush()?);
             }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use gossip_mio::gossip_core::map::{CapacityForecast, Reading};
 use gossip_mio::gossip_core::{Command, CommandError, Node, Policy};
+use gossip_net::internal::HostedMap;
 
 use super::Control;
 use super::router::BULK_FLUSH_TIMEOUT;
@@ -265,7 +266,7 @@ fn effect_of(
     let Record { key, value, .. } = record;
     let current = node.get(key);
     // Comparing with the key's own export guarantees that importing that export changes nothing.
-    let held = current.and_then(|newest| export_lines(node, key.as_str(), &newest));
+    let held = node.copy_key(key.as_str()).map(|copy| export_lines(&copy));
     let held = held.unwrap_or_default();
     let is_imported = |held: &RecordLine| lines.clone().any(|line| is_same_line(&line, held));
     let is_same =

@@ -1,6 +1,5 @@
-//! The routes that read the shared map.
+//! The routes that read one key or one page of the shared map.
 
-use std::io;
 use std::time::Duration;
 
 use gossip_mio::gossip_core::map::Reading;
@@ -10,43 +9,44 @@ use gossip_net::internal::read_bounded_page;
 use super::Control;
 use crate::api::Timed;
 use crate::api::data::MapEntry;
-use crate::base::export_marks::ExportWriter;
-use crate::base::records::{RecordLine, expires_ms, export_lines};
+use crate::base::records::expires_ms;
 use crate::http::message::Request;
 use crate::http::refusal::Refusal;
 use crate::output::map;
 use crate::output::printable::preview;
 
 /// The maximum number of map keys in a page.
-const MAX_PAGE_KEYS: usize = 1000;
+pub(super) const MAX_PAGE_KEYS: usize = 1000;
 
 /// A page ends with the value that takes it to this size, in bytes.
 pub(super) const MAX_PAGE_BYTES: usize = 2 << 20;
 
-/// A checked request for an export.
-#[derive(Debug)]
-pub(crate) struct ExportPlan {
-    prefix: String,
-    allows_unsynced: bool,
+/// How much of a large value a list of entries has.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Detail {
+    Whole,
+    Preview,
+}
+
+impl Detail {
+    pub(super) fn of(request: &Request) -> Self {
+        match request.parameter("preview") {
+            Some(_) => Self::Preview,
+            None => Self::Whole,
+        }
+    }
+
+    pub(super) fn value(self, reading: &Reading<'_>) -> gossip_core::Value {
+        match self {
+            Self::Preview if reading.value.len() > MAX_VALUE => {
+                gossip_core::Value::new(preview(reading.value)).unwrap_or_default()
+            }
+            Self::Preview | Self::Whole => reading.to_value(),
+        }
+    }
 }
 
 impl Control {
-    /// Checks a request for an export. A ready agent stays ready when it is cut off, but its map
-    /// must not pass for a backup then: the previous one may come from another member.
-    pub(super) fn plan_export(&self, request: &Request) -> Result<ExportPlan, Refusal> {
-        let allows_unsynced = request.flag("allow_unsynced")?;
-        if !allows_unsynced && !self.diagnosis.silent_seeds().is_empty() {
-            return Err(Refusal::unsynced(
-                "no seed answers this agent, so the export could lack keys",
-                "check gossip status, or use --allow-unsynced",
-            ));
-        }
-        Ok(ExportPlan {
-            prefix: request.parameter("prefix").unwrap_or_default().to_owned(),
-            allows_unsynced,
-        })
-    }
-
     /// A page of the shared map.
     pub(super) fn map(&self, request: &Request) -> Vec<Timed<MapEntry>> {
         let limit = match request.parameter("limit").map(str::parse) {
@@ -56,33 +56,17 @@ impl Control {
         };
         let prefix = request.parameter("prefix").unwrap_or_default();
         let after = request.parameter("after").unwrap_or_default();
-        let wants_preview = request.parameter("preview").is_some();
+        let detail = Detail::of(request);
         let copy = |node: &Node, key: &str, reading: &Reading<'_>| {
-            let bytes = reading.value;
-            let value = match wants_preview && bytes.len() > MAX_VALUE {
-                true => gossip_core::Value::new(preview(bytes)).ok()?,
-                false => reading.to_value(),
-            };
-            let mut entry = entry_of(node, key, reading, value);
-            if wants_preview {
-                entry.siblings = sibling_count(node, key);
-            }
-            Some(entry)
+            Some(MapEntry {
+                siblings: sibling_count(node, key),
+                ..entry_of(node, key, reading, detail.value(reading))
+            })
         };
         let size = |one: &MapEntry| one.value.as_ref().map_or(0, gossip_core::Value::len);
-        let page = self.page((prefix, after), limit, copy, size);
+        let read = |view: &mut dyn FnMut(&Node)| self.handle.read(view);
+        let page = read_bounded_page(read, (prefix, after), (limit, MAX_PAGE_BYTES), copy, size);
         page.into_iter().map(Timed::now).collect()
-    }
-
-    fn page<T>(
-        &self,
-        range: (&str, &str),
-        max_keys: usize,
-        copy: impl Fn(&Node, &str, &Reading<'_>) -> Option<T>,
-        size: impl Fn(&T) -> usize,
-    ) -> Vec<T> {
-        let limits = (max_keys, MAX_PAGE_BYTES);
-        read_bounded_page(|view| self.handle.read(view), range, limits, copy, size)
     }
 
     /// All concurrently written values of a map key, newest first.
@@ -110,48 +94,6 @@ impl Control {
             }
         })
     }
-
-    /// Passes the keys with a prefix to `write` as JSON Lines, one page at a time. The last page is
-    /// empty.
-    pub(crate) fn export(
-        &self,
-        plan: &ExportPlan,
-        mut write: impl FnMut(&[u8]) -> io::Result<()>,
-    ) -> io::Result<()> {
-        let size = |lines: &Vec<RecordLine>| {
-            let values = lines.iter().filter_map(|line| line.value.as_ref());
-            values.map(gossip_core::Value::len).sum()
-        };
-        let mut writer = ExportWriter::default();
-        let mut after = String::new();
-        loop {
-            let turn = self.gate.enter();
-            let page = self.page((&plan.prefix, &after), MAX_PAGE_KEYS, export_lines, size);
-            if !plan.allows_unsynced && !self.handle.read(Node::is_map_synced) {
-                // The response ends without its last chunk, so the client sees a failure.
-                return Err(io::Error::other("the agent is no longer synced"));
-            }
-            let mut chunk = Vec::new();
-            for line in page.iter().flatten() {
-                writer.push(&mut chunk, line)?;
-            }
-            drop(turn);
-            if !chunk.is_empty() {
-                write(&chunk)?;
-            }
-            let last = page.iter().flatten().next_back();
-            match last.and_then(|line| line.key.as_ref()) {
-                Some(key) => after = key.to_string(),
-                None => break,
-            }
-        }
-        let mut chunk = Vec::new();
-        writer.finish(&mut chunk)?;
-        if !chunk.is_empty() {
-            write(&chunk)?;
-        }
-        write(&[])
-    }
 }
 
 /// The number of a key's values, if it has several.
@@ -175,7 +117,12 @@ fn visible_or_refusal<'a>(node: &'a Node, key: &Key) -> Result<Vec<Reading<'a>>,
 }
 
 /// A copy of a map value and its writer, so that the JSON can be built outside the node's lock.
-fn entry_of(node: &Node, key: &str, reading: &Reading<'_>, value: gossip_core::Value) -> MapEntry {
+pub(super) fn entry_of(
+    node: &Node,
+    key: &str,
+    reading: &Reading<'_>,
+    value: gossip_core::Value,
+) -> MapEntry {
     let (writer, expires_ms) = (reading.writer.id, expires_ms(reading));
     let bytes = reading.total.map_or(reading.value.len(), |_| value.len());
     let now = node.expiry_time().as_millis();

@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::events::notice;
 use super::import::ImportMode;
-use super::map::ExportPlan;
+use super::listing::{ExportPlan, ListPlan};
 use super::map_watch::MapLines;
 use super::state_watch::StateLines;
 use super::{Control, fields, metrics};
@@ -77,6 +77,8 @@ pub(crate) enum Answer {
     Raw(gossip_core::Value),
     /// The map keys with this prefix, as JSON Lines.
     Export(ExportPlan),
+    /// All entries of a prefix, a page per line.
+    List(ListPlan),
     /// An import, whose body has not been read yet.
     Import(ImportMode),
     /// An event stream.
@@ -226,6 +228,7 @@ impl Control {
             ("GET", ["v1", "neighbours"]) => json(self.neighbours()),
             ("GET", ["v1", "rtt"]) => json(self.rtt(request)?),
             ("GET", ["v1", "discovery"]) => json(self.discovery(request)?),
+            ("GET", ["v1", "map"]) if request.flag("all")? => Answer::List(ListPlan::new(request)?),
             ("GET", ["v1", "map"]) => json(self.map(request)),
             ("GET", ["v1", "map", key @ ..]) => json(self.values(&key_of(key)?)?),
             ("GET", ["v1", "raw", key @ ..]) => Answer::Raw(self.raw_value(&key_of(key)?)?),

@@ -187,7 +187,7 @@ pub(crate) const ROUTES: &[Route] = &[
     get("/v1/neighbours", &[], "The monitored members, highest phi first").returning("members").open(),
     get("/v1/rtt", &["[from]", "to"], "The estimated RTT between two members").returning("rtt").open(),
     get("/v1/discovery", &["[where]", "[dc]", "[port]", "[port_attribute]", "[address_attribute]"], "Members that are up or suspect, as Prometheus targets").returning("discovery").open(),
-    get("/v1/map", &["[prefix]", "[after]", "[limit]", "[preview]", "[allow_unsynced]"], "Up to 1000 map entries, sorted by key").returning("map").needing(Needs::Map),
+    get("/v1/map", &["[prefix]", "[after]", "[limit]", "[all]", "[preview]", "[allow_unsynced]"], "Up to 1000 map entries, or all, sorted by key").returning("map").needing(Needs::Map),
     get("/v1/map/KEY", &["[allow_unsynced]"], "All values of a map key, newest first").returning("map").needing(Needs::Map),
     get("/v1/raw/KEY", &["[allow_unsynced]"], "The exact bytes of a map value; 409 for siblings").needing(Needs::Map),
     get("/v1/export", &["[prefix]", "[allow_unsynced]"], "The map as JSON Lines").returning("record").needing(Needs::Sync),

@@ -1,6 +1,7 @@
 //! Serves the requests of one connection, in order.
 
 mod events;
+mod listing;
 
 use std::io::{self, BufReader};
 use std::sync::Arc;
@@ -16,7 +17,6 @@ use crate::base::parse;
 use crate::base::records::MAX_IMPORT_BYTES;
 use crate::control::Control;
 use crate::control::import::ImportMode;
-use crate::control::map::ExportPlan;
 use crate::control::router::{Answer, body_limit, waits_for_disk};
 use crate::http::body::Body;
 use crate::http::connection::Connection;
@@ -231,6 +231,7 @@ impl Service {
             Answer::Page => page::response()?,
             Answer::Import(mode) => return self.import(connection, head, mode, deadline),
             Answer::Export(plan) => return self.export(connection, head, &plan, synced),
+            Answer::List(plan) => return self.list(connection, head, &plan, synced),
             Answer::StateUpdates(mut lines) => {
                 let next = || lines.next(&self.control, DISCONNECT_POLL_INTERVAL);
                 let write = |delimiter, line| connection.write_line(delimiter, line);
@@ -340,38 +341,6 @@ impl Service {
         let last = result.map_or_else(|refusal| json_line(&refusal.body()), |it| json_line(&it));
         connection.write_part(delimiter, &last)?;
         end_stream(connection, delimiter)
-    }
-
-    /// Only a complete export ends with the final chunk, so clients can detect truncation.
-    fn export(
-        &self,
-        connection: &Connection,
-        head: &Head,
-        plan: &ExportPlan,
-        synced: Option<bool>,
-    ) -> io::Result<Reply> {
-        let mut slot = self.exports.claim();
-        if !slot.grow_to(1) {
-            let limit = self.limits.exports();
-            let sentence = format!("too many exports, the limit is {limit}: retry later");
-            return Ok(Reply::Whole(Refusal::new(503, sentence).into()));
-        }
-        let delimiter = if head.is_http_10 {
-            Delimiter::Close
-        } else {
-            Delimiter::Chunks
-        };
-        start_stream(connection, delimiter, synced)?;
-        if head.omits_body {
-            return Ok(Reply::Streamed);
-        }
-        // A client such as a pager may stop reading for a long time.
-        connection.slot.socket().set_write_timeout(None)?;
-        self.control.export(plan, |page| {
-            self.readmit(head)?;
-            connection.write_part(delimiter, page)
-        })?;
-        Ok(Reply::Streamed)
     }
 
     /// Streams updates until the client disconnects or the node stops.

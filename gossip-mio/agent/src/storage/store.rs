@@ -11,6 +11,7 @@ use gossip_mio::gossip_core::{
     self, Identity, Instant, Name, Node, NodeId, RestoreError, StoreSummary,
 };
 use gossip_mio::{CloseError, Config, OpenError, SpawnError, Store};
+use gossip_net::internal::HostedMap;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde::{Serialize, Serializer};
 use serde_json::{Map, json};
@@ -451,9 +452,9 @@ fn export(file: &Path, prefix: &str) -> Result<(), Failure> {
         print_diagnostic("warning", "the store has no keys to export");
     }
     let mut out = io::BufWriter::new(io::stdout().lock());
-    let lines = entries.filter_map(|(key, newest)| export_lines(&node, key, &newest));
+    let copies = entries.filter_map(|(key, _)| node.copy_key(key));
     let mut writer = ExportWriter::default();
-    for line in lines.flatten() {
+    for line in copies.flat_map(|copy| export_lines(&copy)) {
         writer.push(&mut out, &line)?;
     }
     writer.finish(&mut out)?;

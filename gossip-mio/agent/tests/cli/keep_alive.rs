@@ -516,21 +516,24 @@ fn more_active_clients_than_slots_lose_no_write() {
 
 #[test]
 fn a_command_reuses_its_connection_and_reconnects_after_an_eviction() {
+    const OWNER: &str = r#"{"id":"96c20860cd93a249","name":"a","address":"127.0.0.1:1","generation":"1.0","status":"up"}"#;
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("a.sock");
     let listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
     let (sender, connections) = std::sync::mpsc::channel();
-    // An agent with three pages of keys, which closes each connection after two requests.
+    // An agent with three pages of member state, which closes each connection after two requests.
     thread::spawn(move || {
         let mut pages = 0;
         for (number, stream) in listener.incoming().map(Result::unwrap).enumerate() {
             let lines = BufReader::new(&stream).lines().map_while(Result::ok);
             for line in lines.filter(|line| line.starts_with("GET ")).take(2) {
-                let is_page = line.starts_with("GET /v1/map");
+                let is_page = line.starts_with("GET /v1/state");
                 pages += usize::from(is_page);
                 let body = match (is_page, pages) {
                     (false, _) => "{}".to_owned(),
-                    (true, ..=3) => format!(r#"[{{"key":"k{pages}","value":"v"}}]"#),
+                    (true, ..=3) => format!(
+                        r#"[{{"owner":{OWNER},"entries":[{{"key":"k{pages}","value":"v"}}]}}]"#
+                    ),
                     (true, _) => "[]".to_owned(),
                 };
                 sender.send(number).unwrap();
@@ -543,7 +546,7 @@ fn a_command_reuses_its_connection_and_reconnects_after_an_eviction() {
             }
         }
     });
-    let mut command = crate::agent::gossip(&["ls", "--json"]);
+    let mut command = crate::agent::gossip(&["state", "ls", "--json"]);
     let output = command.env("GOSSIP_SOCKET", &socket).output().unwrap();
     assert!(
         String::from_utf8_lossy(&output.stdout).contains("k3"),

@@ -49,6 +49,8 @@ mod http;
 mod import_memory;
 #[cfg(unix)]
 mod keep_alive;
+#[cfg(unix)]
+mod listing;
 #[cfg(target_os = "linux")]
 mod load;
 #[cfg(unix)]

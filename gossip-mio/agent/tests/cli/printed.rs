@@ -15,7 +15,7 @@ use crate::control::{stderr, stdout};
 use crate::schema::check;
 
 /// Converts the relative timestamps to absolute ones.
-fn date(answer: &mut Value, now: i64) {
+pub(crate) fn date(answer: &mut Value, now: i64) {
     match answer {
         Value::Array(items) => items.iter_mut().for_each(|item| date(item, now)),
         Value::Object(fields) => fields.values_mut().for_each(|field| date(field, now)),
@@ -38,9 +38,10 @@ fn answer(mut stream: UnixStream, answers: &Value) {
     }
     let request = request.trim_end().trim_end_matches(" HTTP/1.1");
     let request = request.trim_end_matches("?allow_unsynced=true");
-    // The page after the last one is empty.
     let body = match &answers[request]["says"] {
         Value::Null => "[]".to_owned(),
+        // A listing ends with an empty page.
+        page if request.contains("&all") => format!("{page}\n[]"),
         body => body.to_string(),
     };
     // Read the body, because closing with unread data resets the connection.
