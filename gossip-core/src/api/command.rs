@@ -235,6 +235,24 @@ pub enum Command {
         /// The result of `Node::counter_receipts`.
         receipts: Vec<u8>,
     },
+    /// Like [`Command::Put`], but replaces no value. An import restores siblings with it, oldest
+    /// first. The node opens a new log whenever its current one has a write of the key, so write
+    /// one sibling of every key before the next of any.
+    #[doc(hidden)]
+    ImportSibling {
+        /// The key.
+        key: Key,
+        /// The additional value.
+        value: Value,
+        /// The policy of that value.
+        policy: Policy,
+        /// The TTL, or `None` for no expiry.
+        #[cfg_attr(
+            feature = "serde",
+            serde(rename = "lifetime_s", default, with = "optional_seconds")
+        )]
+        lifetime: Option<Duration>,
+    },
     /// Deletes a key of the shared map. Only the values that this node has seen are deleted. If it
     /// has seen none, nothing happens, even if other nodes have the key; `delete` on an adapter's
     /// handle reports that case.

@@ -51,7 +51,9 @@ impl Node {
     #[cfg(feature = "map")]
     fn check_map_sizes(&self, command: &Command) -> Result<(), CommandError> {
         let (key, value) = match command {
-            Command::Put { key, value, .. } => (key, Some(value)),
+            Command::Put { key, value, .. } | Command::ImportSibling { key, value, .. } => {
+                (key, Some(value))
+            }
             Command::Add { key, .. }
             | Command::AddWithTtl { key, .. }
             | Command::ImportReceipts { key, .. } => (key, None),
@@ -114,6 +116,21 @@ impl Node {
                 .shared_map
                 .import_receipts(env, members, clocks, effects, &key, &receipts),
             #[cfg(feature = "map")]
+            Command::ImportSibling {
+                key,
+                value,
+                policy,
+                lifetime,
+            } => {
+                let new = NewValue {
+                    value: &value,
+                    policy,
+                    lifetime,
+                };
+                self.shared_map
+                    .import_sibling(env, members, clocks, effects, &key, new)
+            }
+            #[cfg(feature = "map")]
             Command::Delete { key } => self.shared_map.delete(env, members, clocks, effects, &key),
             #[cfg(feature = "map")]
             Command::Resolve { key, value } => {
@@ -145,6 +162,7 @@ impl Node {
             | Command::Add { .. }
             | Command::AddWithTtl { .. }
             | Command::ImportReceipts { .. }
+            | Command::ImportSibling { .. }
             | Command::Delete { .. }
             | Command::Resolve { .. }
             | Command::Batch { .. }

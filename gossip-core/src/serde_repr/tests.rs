@@ -299,6 +299,12 @@ fn commands() -> Vec<Command> {
             key: key.clone(),
             receipts: [1].into(),
         },
+        Command::ImportSibling {
+            key: key.clone(),
+            value: Value::new("v").unwrap(),
+            policy: Policy::Merge,
+            lifetime: None,
+        },
         Command::Delete { key: key.clone() },
         Command::batch(
             crate::AtomicBatch::new()

@@ -28,6 +28,7 @@ const fn writes_map(command: &Command) -> bool {
             | Command::Add { .. }
             | Command::AddWithTtl { .. }
             | Command::ImportReceipts { .. }
+            | Command::ImportSibling { .. }
             | Command::Delete { .. }
             | Command::Resolve { .. }
             | Command::Batch { .. }

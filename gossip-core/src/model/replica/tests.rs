@@ -16,6 +16,8 @@ mod listings;
 mod losers;
 mod memory;
 mod recent_batches;
+#[cfg(feature = "map")]
+mod restored_siblings;
 #[cfg(feature = "store")]
 mod steps;
 mod streams;

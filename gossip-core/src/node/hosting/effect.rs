@@ -25,6 +25,7 @@ impl Effect {
             | Command::Add { .. }
             | Command::AddWithTtl { .. }
             | Command::ImportReceipts { .. }
+            | Command::ImportSibling { .. }
             | Command::Delete { .. }
             | Command::Batch { .. }
             | Command::UpdateState { .. } => Self::Write,

@@ -12,6 +12,7 @@ use crate::api::command::{Command, CommandError, MAX_WATCHED};
 use crate::api::event::Event;
 use crate::api::forecast::CapacityForecast;
 use crate::base::hlc::Stamp;
+use crate::base::identity::Generation;
 use crate::base::key_value::{Key, Policy, Value};
 use crate::base::time::millis;
 use crate::context::{Effects, Env, Members, count};
@@ -27,6 +28,8 @@ const OVERWRITE_SLACK_DIVISOR: usize = 8;
 pub(super) enum Siblings<'a> {
     Refuse,
     Replace,
+    /// The write becomes one of them.
+    Join,
     /// The write is this increment.
     Keep(&'a Addition),
 }
@@ -115,6 +118,34 @@ impl SharedMap {
             others: sibling_rule(policy),
         };
         self.write(env, members, clocks, effects, write)
+    }
+
+    /// Writes a value beside those that its key already has (rule M2d).
+    pub(crate) fn import_sibling(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        clocks: &ClockSkew,
+        effects: &mut Effects,
+        key: &Key,
+        new: NewValue<'_>,
+    ) -> Result<(), CommandError> {
+        let put = Put {
+            lifetime: new.lifetime.map(millis),
+            ..Put::value(new.value.as_bytes(), new.policy)
+        };
+        let write = LocalWrite {
+            key,
+            put,
+            others: Siblings::Join,
+        };
+        // The generation comes first, so that it precedes the stamp. A refused write opens no log.
+        let generation = Generation::new(effects.hlc.next(&env.clock, env.now));
+        let stamp = self.admit(env, members, clocks, effects, &[write])?;
+        self.map.open_log_for_sibling(key, generation);
+        self.map.put_sibling(stamp, key, put);
+        self.on_written(env, effects);
+        Ok(())
     }
 
     pub(crate) fn delete(
@@ -232,12 +263,21 @@ impl SharedMap {
                 value,
                 policy,
                 lifetime,
+            }
+            | Command::ImportSibling {
+                key,
+                value,
+                policy,
+                lifetime,
             } => {
                 let put = Put {
                     lifetime: lifetime.map(millis),
                     ..Put::value(value.as_bytes(), *policy)
                 };
-                let others = sibling_rule(*policy);
+                let others = match command {
+                    Command::ImportSibling { .. } => Siblings::Join,
+                    _ => sibling_rule(*policy),
+                };
                 let size = self.map.put_size(stamp, key, put);
                 (LocalWrite { key, put, others }, size)
             }
@@ -269,6 +309,7 @@ impl SharedMap {
         let (key, value) = (write.key, write.put.value);
         match write.others {
             Siblings::Keep(addition) => (0, Map::estimate_addition(key, addition)),
+            Siblings::Join => (0, self.map.estimate_write(stamp, key, value).1),
             Siblings::Refuse | Siblings::Replace => self.map.estimate_write(stamp, key, value),
         }
     }
@@ -276,6 +317,7 @@ impl SharedMap {
     fn overwrite(&self, stamp: Stamp, write: LocalWrite<'_>) -> Option<Overwrite> {
         match write.others {
             Siblings::Keep(addition) => self.map.overwrite_by(stamp, write.key, addition),
+            Siblings::Join => None,
             Siblings::Refuse | Siblings::Replace => self.map.overwrite(stamp, write.key, write.put),
         }
     }

@@ -5,3 +5,5 @@ pub(super) mod history;
 pub(super) mod own_log;
 pub(super) mod put;
 mod reopen;
+#[cfg(feature = "map")]
+mod siblings;

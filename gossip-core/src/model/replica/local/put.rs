@@ -62,7 +62,7 @@ impl<'a> Put<'a> {
     }
 
     /// This write, marked as a plain value if it would otherwise read as a counter's subtotal.
-    fn plain(self) -> Self {
+    pub(super) fn plain(self) -> Self {
         let is_ambiguous =
             self.policy == Policy::Merge && self.value.and_then(parse_count).is_some();
         let lifetime = self.lifetime.or(is_ambiguous.then_some(ENDLESS_TTL));
