@@ -49,6 +49,7 @@ pub(crate) struct ImportResult {
     pub(crate) written: usize,
     pub(crate) unchanged: usize,
     pub(crate) expired: usize,
+    /// Always 0, except from releases before 0.13.0.
     pub(crate) siblings_skipped: usize,
 }
 

@@ -72,8 +72,8 @@ impl RecordSet {
     ) -> Result<Self, ReadError> {
         // Overwrites may exceed the limit by an eighth, and a replica can already be beyond it.
         let max_live = map.used.max(map.max).saturating_add(map.max / 8);
-        // Expired and sibling lines are not written. A replica may hold four times `max_map` after
-        // a partition, so no export is larger.
+        // Expired lines are not written. A replica may hold four times `max_map` after a partition,
+        // so no export is larger.
         let max_total = map.max.saturating_mul(4);
         let (mut set, mut live, mut total) = (Self::default(), 0, 0);
         let mut tables = [const { HashTable::new() }; KEY_TABLES];
@@ -84,7 +84,7 @@ impl RecordSet {
             let bad = |sentence| BadLine { line, sentence };
             let bytes = key.len() + record.value.len() + WRITE_FIXED_BYTES;
             total += bytes + record.receipts.len();
-            if !record.is_sibling && !record.expiry.has_passed(now_ms()) {
+            if !record.expiry.has_passed(now_ms()) {
                 live += bytes;
             }
             if live > max_live || total > max_total {

@@ -122,7 +122,7 @@ impl Ls {
             return Ok(array.finish()?);
         }
         let key_chars = (screen().saturating_sub(METADATA_CHARS) / 2).max(METADATA_CHARS / 2);
-        let titles = ["KEY", "VALUE", "SIZE", "WRITER", "AGE", "TTL"];
+        let titles = ["KEY", "VALUE", "SIZE", "SIBLINGS", "WRITER", "AGE", "TTL"];
         let mut report = self.client.report();
         let mut table = LongTable::new(titles);
         self.for_each_page("&preview", |page| {
@@ -249,7 +249,7 @@ fn value_text(entry: &MapEntry) -> String {
         .map_or_else(String::new, |value| plain_bytes(value.as_bytes()))
 }
 
-fn row(entry: &MapEntry, key_chars: usize) -> [String; 6] {
+fn row(entry: &MapEntry, key_chars: usize) -> [String; 7] {
     let mut value = value_text(entry);
     let size = match entry.truncated {
         true => {
@@ -261,7 +261,8 @@ fn row(entry: &MapEntry, key_chars: usize) -> [String; 6] {
     let key = without_middle(plain(&entry.key), key_chars);
     let writer = plain(entry.name.as_ref().map_or("", |name| name.as_str()));
     let age = age(entry.written_ms);
-    [key, value, size, writer, age, ttl(entry.ttl_s)]
+    let siblings = entry.siblings.map(|it| it.to_string()).unwrap_or_default();
+    [key, value, size, siblings, writer, age, ttl(entry.ttl_s)]
 }
 
 /// Shortens a long key to `columns`. It keeps both ends, because keys with a common prefix differ

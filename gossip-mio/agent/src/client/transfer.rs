@@ -44,7 +44,7 @@ pub(crate) struct Export {
 /// All lines are checked before the first is written. Existing keys are overwritten, and other
 /// keys are kept. A counter is set to the exported total, so a second import changes nothing if it
 /// uses the same agent or the first has reached every agent. Values keep their expiry time, and
-/// expired ones are skipped; a ttl_s starts again. Of several siblings, only the newest is written.
+/// expired ones are skipped; a ttl_s starts again. A key with siblings gets all of them back.
 /// An import that would replace differing siblings is refused. Blank lines and lines that start
 /// with # or // are skipped. The input is limited to 1 GiB, and a line to 8 MiB.
 #[derive(Args, Debug)]
@@ -149,8 +149,9 @@ impl Import {
     fn summarise(&self, answer: &Received<ImportResult>) -> Result<(), Failure> {
         if answer.siblings_skipped > 0 {
             let skipped = count(answer.siblings_skipped, "older sibling");
-            let sentence = format!("skipped {skipped}: a key gets only its newest value");
-            print_diagnostic("warning", &sentence);
+            return Err(Failure::Runtime(format!(
+                "the agent is older than this command, and skips {skipped}: upgrade and restart it, then import again"
+            )));
         }
         let mut report = self.client.report();
         if self.client.is_json() {
@@ -208,7 +209,7 @@ fn await_result(link: &Link, mut lines: Stream) -> Result<Received<ImportResult>
             ImportLine::Failed(error) => return Err(refused(409, &error)),
             ImportLine::Done(value) => return Ok(Received { value, json }),
             ImportLine::Progress(ImportProgress { done, total }) => {
-                progress.show(|| format!("written {done} of {total} keys"));
+                progress.show(|| format!("written {done} of {total} values"));
             }
         }
     }

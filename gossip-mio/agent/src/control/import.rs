@@ -1,6 +1,9 @@
 //! The import route.
 //!
 //! An import takes the node's lock once per key, and runs to the end even if the client leaves.
+//!
+//! A key with siblings gets its oldest value like any other key. The rest follow in rounds, each of
+//! which adds one value to every such key, because the node opens a new log for each round.
 
 use std::io::BufRead;
 use std::sync::{MutexGuard, TryLockError};
@@ -42,9 +45,14 @@ pub(crate) struct ImportPlan<'a> {
     records: RecordSet,
     /// The records to write, in order, each with the bytes by which it enlarges its key's values.
     writes: Vec<(i32, Position)>,
+    /// The values to add to those records, each with its round, in order.
+    siblings: Vec<(usize, Position)>,
+    /// The records among `siblings` that have receipts, which precede any value of their key.
+    receipts: Vec<Position>,
+    /// The keys that keep their values, and only gain siblings.
+    completed: usize,
     unchanged: usize,
     expired: usize,
-    siblings: usize,
     /// Excludes other imports, which bounds memory and keeps the checks valid.
     _exclusive: Option<MutexGuard<'a, ()>>,
 }
@@ -52,6 +60,21 @@ pub(crate) struct ImportPlan<'a> {
 impl ImportPlan<'_> {
     fn records_to_write(&self) -> impl Iterator<Item = Record> {
         (self.writes.iter()).filter_map(|(_, at)| self.records.get(*at))
+    }
+
+    fn siblings_to_write(&self) -> impl Iterator<Item = Record> {
+        let positions = self.siblings.iter().map(|(_, at)| *at);
+        positions.filter_map(|at| self.records.get(at))
+    }
+
+    /// Plans to add values to a key, given oldest first.
+    fn add_siblings<'v>(&mut self, values: impl Iterator<Item = &'v (Position, Record)>) {
+        for (round, (at, record)) in values.enumerate() {
+            self.siblings.push((round, *at));
+            if !record.receipts.is_empty() {
+                self.receipts.push(*at);
+            }
+        }
     }
 
     /// The result that the import would have.
@@ -62,19 +85,21 @@ impl ImportPlan<'_> {
     /// The result, given that the other planned writes have expired in the meantime.
     fn result(&self, written: usize) -> Timed<ImportResult> {
         Timed::now(ImportResult {
-            written,
+            written: written + self.completed,
             unchanged: self.unchanged,
             expired: self.expired + self.writes.len() - written,
-            siblings_skipped: self.siblings,
+            siblings_skipped: 0,
         })
     }
 }
 
 /// What the lines of a key do to the map.
 enum Effect {
-    /// The key already has this many of the values, and no others.
-    Unchanged { values: usize },
-    /// The newest value is written, and is this many bytes longer than those that it replaces.
+    /// The key already has all the values, and no others.
+    Unchanged,
+    /// The key has several of the values, and no others, as after an import that was interrupted.
+    Complete { held: Vec<RecordLine> },
+    /// The values replace those of the key. The oldest is this many bytes longer than they are.
     Write { growth: i32 },
 }
 
@@ -102,38 +127,20 @@ impl Control {
             used: usize::try_from(used).unwrap_or(usize::MAX),
             max: usize::try_from(self.config.node.max_map).unwrap_or(usize::MAX),
         };
-        plan.records =
+        let records =
             RecordSet::read(input, size, if_cut, |_| {}).map_err(|error| match error {
                 ReadError::Invalid(bad) => wrong(bad),
                 ReadError::TooLarge(bad) => Refusal::new(409, bad.to_string()),
             })?;
-        if let Some(warning) = plan.records.warning {
+        if let Some(warning) = records.warning {
             print_diagnostic("warning", &format!("import: {warning}"));
         }
-        for (first, record) in plan.records.iter().filter(|(_, line)| !line.is_sibling) {
-            let lines = std::iter::once((first, record)).chain(plan.records.siblings(first));
-            let now = self.ttl_start_ms();
-            let mut live = lines
-                .clone()
-                .filter(|(_, line)| !line.expiry.has_passed(now));
-            let Some((position, newest)) = live.next() else {
-                plan.expired += 1;
-                continue;
-            };
-            let older = live.count();
-            let lines = lines.map(|(_, line)| line);
-            let effect = self.handle.read(|node| effect_of(node, &newest, lines));
-            match effect.map_err(|e| e.at_line(newest.line))? {
-                Effect::Unchanged { values } => {
-                    plan.unchanged += 1;
-                    plan.siblings += (older + 1).saturating_sub(values);
-                }
-                Effect::Write { growth } => {
-                    plan.siblings += older;
-                    plan.writes.push((growth, position));
-                }
-            }
+        for (first, record) in records.iter().filter(|(_, line)| !line.is_sibling) {
+            let lines = std::iter::once((first, record)).chain(records.siblings(first));
+            self.plan_key(&mut plan, lines)?;
         }
+        plan.records = records;
+        plan.siblings.sort_unstable();
         // Shorter values go first, to make room. Writes that enlarge the map keep their order.
         plan.writes
             .sort_unstable_by_key(|&(growth, at)| (growth.min(1), at));
@@ -141,10 +148,62 @@ impl Control {
         Ok(plan)
     }
 
+    /// Checks the lines of one key, newest first, and adds its writes to the plan.
+    fn plan_key(
+        &self,
+        plan: &mut ImportPlan<'_>,
+        lines: impl Iterator<Item = (Position, Record)>,
+    ) -> Result<(), Refusal> {
+        // Each sibling takes a log of its own, as its writer did.
+        let max_values = usize::try_from(self.config.node.max_members).unwrap_or(usize::MAX);
+        let lines: Vec<_> = lines.take(max_values.saturating_add(1)).collect();
+        if let Some((_, excess)) = lines.get(max_values) {
+            let problem = format!("the key has more than {max_values} siblings");
+            let remedy = "remove some of its lines, or raise max_members";
+            return Err(Refusal::with_remedy(409, problem, remedy).at_line(excess.line));
+        }
+        let now = self.ttl_start_ms();
+        let (live, expired): (Vec<_>, Vec<_>) = lines
+            .into_iter()
+            .partition(|(_, line)| !line.expiry.has_passed(now));
+        let (Some((_, newest)), Some((oldest, newer))) = (live.first(), live.split_last()) else {
+            plan.expired += 1;
+            return Ok(());
+        };
+        check_siblings(&live).map_err(|e| e.at_line(newest.line))?;
+        for (_, record) in newer {
+            let check = |node: &Node| node.check_map_write(&record.key, &record.value);
+            let checked = self.handle.read(check);
+            checked.map_err(|e| Refusal::from(e).at_line(record.line))?;
+        }
+        let effect = self
+            .handle
+            .read(|node| effect_of(node, &oldest.1, &live, &expired));
+        match effect.map_err(|e| e.at_line(newest.line))? {
+            Effect::Unchanged => plan.unchanged += 1,
+            Effect::Complete { held } => {
+                plan.completed += 1;
+                let oldest_first = live.iter().rev();
+                plan.add_siblings(oldest_first.filter(|(_, line)| !is_held(line, &held)));
+            }
+            Effect::Write { growth } => {
+                plan.writes.push((growth, oldest.0));
+                plan.add_siblings(newer.iter().rev());
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that each write will fit in `max_map` when its turn comes.
     fn check_capacity(&self, plan: &ImportPlan<'_>) -> Result<(), CommandError> {
         let (mut forecast, mut result) = (CapacityForecast::default(), Ok(()));
-        for command in (plan.records_to_write()).filter_map(|record| self.command_for(&record)) {
+        let writes = plan
+            .records_to_write()
+            .filter_map(|record| self.command_for(&record));
+        let siblings = plan
+            .siblings_to_write()
+            .filter_map(|record| self.sibling_command(record));
+        for command in writes.chain(siblings) {
             let check = |node: &Node| node.check_map_capacity(&mut forecast, &command);
             // The last error has the size that the whole import needs.
             result = self.handle.read(check).and(result);
@@ -158,25 +217,40 @@ impl Control {
         plan: ImportPlan<'_>,
         mut report: impl FnMut(ImportProgress),
     ) -> Result<Timed<ImportResult>, Refusal> {
-        let total = plan.writes.len();
-        let (mut written, mut reported) = (0_usize, Instant::now());
-        for record in plan.records_to_write() {
-            let line = record.line;
-            if record.expiry.has_passed(self.ttl_start_ms()) {
-                continue;
-            }
-            let result = self.write_record(record);
-            result.map_err(|error| {
-                let context = format!("the import stopped after {written} of {total} keys");
-                Refusal::from(error).at_line(line).after(&context)
-            })?;
-            written += 1;
+        let total = plan.writes.len() + plan.siblings.len();
+        let (mut done, mut reported) = (0_usize, Instant::now());
+        for record in plan.receipts.iter().filter_map(|at| plan.records.get(*at)) {
+            let Record {
+                key,
+                receipts,
+                line,
+                ..
+            } = record;
+            let result = self
+                .handle
+                .command(Command::ImportReceipts { key, receipts });
+            result.map_err(|error| stopped(error, line, done, total))?;
+        }
+        let mut on_written = |line, result: Result<(), CommandError>| {
+            result.map_err(|error| stopped(error, line, done, total))?;
+            done += 1;
             if reported.elapsed() >= PROGRESS_INTERVAL {
                 reported = Instant::now();
-                report(ImportProgress {
-                    done: written,
-                    total,
-                });
+                report(ImportProgress { done, total });
+            }
+            Ok::<(), Refusal>(())
+        };
+        let mut written = 0;
+        for record in plan.records_to_write() {
+            if !record.expiry.has_passed(self.ttl_start_ms()) {
+                on_written(record.line, self.write_record(record))?;
+                written += 1;
+            }
+        }
+        for record in plan.siblings_to_write() {
+            let line = record.line;
+            if let Some(command) = self.sibling_command(record) {
+                on_written(line, self.handle.command(command))?;
             }
         }
         self.flush_within(BULK_FLUSH_TIMEOUT)?;
@@ -213,6 +287,17 @@ impl Control {
         self.handle.read(Node::ttl_start).as_millis()
     }
 
+    /// The command that adds a record to the values of its key, or `None` if it has expired.
+    fn sibling_command(&self, record: Record) -> Option<Command> {
+        let now = self.ttl_start_ms();
+        (!record.expiry.has_passed(now)).then(|| Command::ImportSibling {
+            key: record.key,
+            value: record.value,
+            policy: record.policy,
+            lifetime: record.expiry.remaining_at(now),
+        })
+    }
+
     /// The command that writes a record, or `None` if the record has expired.
     fn command_for(&self, record: &Record) -> Option<Command> {
         let lifetime = record.expiry.remaining_at(self.ttl_start_ms());
@@ -233,6 +318,12 @@ impl Control {
             },
         })
     }
+}
+
+/// The error of a write that has failed after the import was checked.
+fn stopped(error: CommandError, line: usize, done: usize, total: usize) -> Refusal {
+    let context = format!("the import stopped after {done} of {total} values");
+    Refusal::from(error).at_line(line).after(&context)
 }
 
 fn is_same_expiry(expiry: Expiry, current_ms: Option<u64>) -> bool {
@@ -256,28 +347,61 @@ fn is_same_line(record: &Record, held: &RecordLine) -> bool {
     is_same_value && is_same_expiry(record.expiry, held.expires_ms)
 }
 
-/// Checks that the node would accept the `lines` of a key, of which `record` is the newest that
-/// has not expired.
+fn is_held(record: &Record, held: &[RecordLine]) -> bool {
+    held.iter().any(|held| is_same_line(record, held))
+}
+
+/// Checks that one key can have all these values at once, as those of an export can.
+fn check_siblings(values: &[(Position, Record)]) -> Result<(), Refusal> {
+    let records = || values.iter().map(|(_, record)| record);
+    if values.len() > 1 && records().any(|record| record.counter.is_some()) {
+        return Err(wrong(
+            "a counter has no siblings: remove the other lines of its key",
+        ));
+    }
+    if records()
+        .filter(|record| record.policy == Policy::LastWriteWins)
+        .count()
+        > 1
+    {
+        return Err(wrong(
+            "only one value of a key can have the policy last_write_wins: give the siblings keep_siblings or merge, or remove them",
+        ));
+    }
+    Ok(())
+}
+
+/// Checks that the node would accept the lines of a key. `record` is the oldest of the `live` ones.
 fn effect_of(
     node: &Node,
     record: &Record,
-    lines: impl Iterator<Item = Record> + Clone,
+    live: &[(Position, Record)],
+    expired: &[(Position, Record)],
 ) -> Result<Effect, Refusal> {
     let Record { key, value, .. } = record;
     let current = node.get(key);
     // Comparing with the key's own export guarantees that importing that export changes nothing.
     let held = node.copy_key(key.as_str()).map(|copy| export_lines(&copy));
     let held = held.unwrap_or_default();
-    let is_imported = |held: &RecordLine| lines.clone().any(|line| is_same_line(&line, held));
-    let is_same =
-        held.iter().any(|held| is_same_line(record, held)) && held.iter().all(is_imported);
+    let live = live.iter().map(|(_, line)| line);
+    let lines = live.clone().chain(expired.iter().map(|(_, line)| line));
+    let has_no_other = held
+        .iter()
+        .all(|held| lines.clone().any(|line| is_same_line(line, held)));
+    let has_all = live.clone().all(|line| is_held(line, &held));
     // An equal total may consist of other increments.
-    if is_same && !node.lacks_counter_receipts(key, &record.receipts) {
-        return Ok(Effect::Unchanged { values: held.len() });
+    let lacks_receipts = live
+        .clone()
+        .any(|line| node.lacks_counter_receipts(key, &line.receipts));
+    if has_no_other && has_all && !lacks_receipts {
+        return Ok(Effect::Unchanged);
     }
     let siblings = node.siblings(key);
     let is_counter = current.is_some_and(|one| one.total.is_some());
     node.check_map_write(key, value)?;
+    if has_no_other && !has_all && held.len() > 1 {
+        return Ok(Effect::Complete { held });
+    }
     if record.counter.is_some() {
         // A counter with an expiry time is imported as such a value.
         let is_start_value = matches!(&*siblings, [only] if integer_of(only).is_some());

@@ -108,6 +108,8 @@ mod secrets;
 #[cfg(unix)]
 mod settings;
 #[cfg(unix)]
+mod siblings;
+#[cfg(unix)]
 mod sidecar;
 #[cfg(target_os = "linux")]
 mod slow_disk;

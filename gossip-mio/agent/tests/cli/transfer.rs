@@ -52,15 +52,14 @@ fn an_import_reproduces_an_export_and_repeats_without_effect() {
     original.iter().for_each(|line| check("record", line));
     assert!(take_receipts(&mut original[1]).is_string());
     assert_eq!(original[1], json!({ "key": "hits", "counter": 42 }));
-    assert_eq!(original.remove(5)["sibling"], true);
+    assert_eq!(original[5]["sibling"], true);
 
     let copy = ready("copy", &[]);
     run(&copy, "add hits 5");
     let file = File::new("export", &run(&a, "export"));
     let first = copy.cli(&["import", file.path()]);
     assert_eq!(succeeded(&first), "imported 6 keys\n");
-    assert!(stderr(&first).contains("skipped 1 older sibling"));
-    assert!(!stderr(&first).contains("counted twice"));
+    assert_eq!(stderr(&first), "");
     let second = copy.json(&["import", file.path()]);
     check("import", &second);
     assert!(second["unchanged"].as_u64() >= Some(5), "{second}");

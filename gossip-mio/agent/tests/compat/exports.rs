@@ -189,7 +189,18 @@ fn check_import(export: &Path, manifest: &Value, extra_counters: &[&str]) {
     let report: Value = serde_json::from_slice(&stdout(&current_agent(), dir, &args)).unwrap();
     let mut imported = entries(&agents[0]);
     assert_eq!(report["written"], imported.len());
-    assert_eq!(report["siblings_skipped"], SIBLINGS.len());
+    assert_eq!(report["siblings_skipped"], 0);
+    for (key, _) in SIBLINGS {
+        let siblings = agents[0].control.get(&format!("/v1/map/{key}"));
+        let values = siblings
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|it| it["value"].as_str().unwrap());
+        let mut values: Vec<_> = values.collect();
+        values.sort_unstable();
+        assert_eq!(values, ["a", "b"], "{key}");
+    }
 
     for (key, amounts) in COUNTERS {
         let entry = imported.remove(key).expect(key);
