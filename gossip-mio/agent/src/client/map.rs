@@ -3,13 +3,14 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use gossip_mio::gossip_core::{Key, MAX_KEY};
+use gossip_mio::gossip_core::{Key, MAX_KEY, Value};
 
 use super::events::{Span, follow, read_stream};
 use super::link::{Link, Received, encoded, next_as};
 use super::listing::{LongArray, LongTable};
 use super::print::screen;
 use super::summary::age;
+use super::values::print_values;
 use crate::api::cluster::{Event, Status};
 use crate::api::data::{ChangeKind, MapEntry, MapLine};
 use crate::base::entry;
@@ -26,8 +27,10 @@ const WITHHELD: &str = "waiting until this agent has found its cluster: run goss
 
 /// Print the value of a map key, or each sibling on its own line
 ///
-/// For a counter, prints the total. Control characters and invalid UTF-8 are escaped; --raw prints
-/// the exact bytes. The remaining TTL goes to standard error.
+/// For a counter, prints the total. On a terminal, control characters and invalid UTF-8 are escaped.
+/// A file or a pipe gets the exact bytes, and a newline after text that does not end in one. It
+/// gets differing siblings only if each is one line of text. The remaining TTL goes to standard
+/// error.
 #[derive(Args, Debug)]
 pub(crate) struct Get {
     /// The key
@@ -99,12 +102,11 @@ impl Get {
             return Ok(out.flush()?);
         }
         let values = link.get_as::<Vec<MapEntry>>(&format!("/v1/map/{key}"))?;
-        let mut report = self.client.report();
         if self.client.is_json() {
-            return Ok(report.text(&values.to_string())?);
+            return Ok(self.client.report().text(&values.to_string())?);
         }
+        print_values(&Vec::from_iter(values.iter().map(value_bytes)))?;
         for value in values.iter() {
-            report.text(&value_text(value))?;
             // Scripts capture standard output as the value.
             if value.ttl_s.is_some() {
                 print_stderr(&[format!("expires in {}", ttl(value.ttl_s))]);
@@ -242,15 +244,12 @@ pub(super) fn ttl(seconds: Option<f64>) -> String {
     ttl.map_or_else(String::new, |ttl| span(ttl.as_secs()))
 }
 
-fn value_text(entry: &MapEntry) -> String {
-    entry
-        .value
-        .as_ref()
-        .map_or_else(String::new, |value| plain_bytes(value.as_bytes()))
+fn value_bytes(entry: &MapEntry) -> &[u8] {
+    entry.value.as_ref().map_or(&[], Value::as_bytes)
 }
 
 fn row(entry: &MapEntry, key_chars: usize) -> [String; 7] {
-    let mut value = value_text(entry);
+    let mut value = plain_bytes(value_bytes(entry));
     let size = match entry.truncated {
         true => {
             value.push('…');

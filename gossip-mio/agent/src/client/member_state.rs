@@ -11,6 +11,7 @@ use super::listing::{LongArray, LongTable};
 use super::map::{ttl, warn_if_unsynced};
 use super::options::{ClientOptions, SyncOptions};
 use super::print::screen;
+use super::values::print_values;
 use super::write::{Batch, Write};
 use crate::api::cluster;
 use crate::api::data::{ChangeKind, OwnerState, WatchLine};
@@ -57,7 +58,8 @@ pub(crate) struct Delete {
 
 /// Print the value of a key in one member's state
 ///
-/// Warns if that member is suspect or down, because the value may be outdated.
+/// The value is escaped only on a terminal, as with gossip get. Warns if that member is suspect or
+/// down, because the value may be outdated.
 #[derive(Args, Debug)]
 pub(crate) struct Get {
     /// The key
@@ -173,9 +175,7 @@ impl Get {
         if self.client.is_json() {
             return self.client.confirm(&found);
         }
-        self.client
-            .report()
-            .text(&plain_bytes(entry.value.as_bytes()))?;
+        print_values(&[entry.value.as_bytes()])?;
         if entry.ttl_s.is_some() {
             print_stderr(&[format!("expires in {}", ttl(entry.ttl_s))]);
         }

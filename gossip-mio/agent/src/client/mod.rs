@@ -31,6 +31,7 @@ pub(crate) mod status;
 mod summary;
 mod top;
 mod transfer;
+mod values;
 mod write;
 
 use std::collections::BTreeMap;

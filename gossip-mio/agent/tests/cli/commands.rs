@@ -11,6 +11,7 @@ use crate::agent::{Agent, LIMIT, gossip, output};
 use crate::control::{pair, stderr, stdout};
 use crate::http::{ask, readable};
 use crate::schema::check;
+use crate::values::first_line_on_terminal;
 
 /// The standard output of a command that must succeed.
 fn printed(agent: &Agent, arguments: &[&str]) -> String {
@@ -105,7 +106,7 @@ fn unusual_text_is_escaped_in_one_style_everywhere() {
     a.wait_for("map_changed", |line| line["key"] == KEY);
 
     let value = format!(r"{ESCAPED}\u{{0}}\xff");
-    assert_eq!(printed(&a, &["get", KEY]), format!("{value}\n"));
+    assert_eq!(first_line_on_terminal(&a, &["get", KEY]), value);
     assert!(printed(&a, &["ls"]).contains(&format!(r"k\u{{202e}}  {value}")));
     let event = printed(&a, &["watch", "--since", "1h", "--count", "1"]);
     assert!(

@@ -140,4 +140,6 @@ mod unprivileged;
 #[cfg(unix)]
 mod unsynced;
 mod usage;
+#[cfg(unix)]
+mod values;
 mod workflows;

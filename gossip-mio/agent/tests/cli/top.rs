@@ -26,7 +26,7 @@ struct Terminal {
 }
 
 /// Opens a pseudo-terminal, and returns its keyboard and its line.
-fn open_terminal(columns: u16, rows: u16) -> (File, File) {
+pub(crate) fn open_terminal(columns: u16, rows: u16) -> (File, File) {
     let keyboard = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
     grantpt(&keyboard).unwrap();
     unlockpt(&keyboard).unwrap();
