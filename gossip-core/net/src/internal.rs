@@ -13,6 +13,7 @@ pub use crate::handle::views::paging::read_bounded_page;
 pub use crate::host::hand_over::Replication;
 pub use crate::host::park::{block_on, complete};
 pub use crate::host::platform::Storage;
+pub use crate::host::requests::reply::{Reply, encode_agent_error, encode_value};
 pub use crate::host::state::Host;
 pub use crate::host::waits::AgreementWait;
 pub use crate::logging::flush as flush_log;

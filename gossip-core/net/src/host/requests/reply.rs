@@ -1,23 +1,73 @@
-//! How the answer of a handle carries a value or an error.
+//! How an answer carries a value or an error (rule Q10).
 //!
 //! A value travels as it is, so that any requester can read it. An error follows a marker that
-//! starts no UTF-8 text. A value that happens to start with a marker is escaped by another.
+//! starts no text: that of a handle, or that of an agent, which also names a kind. A value that
+//! happens to start with a marker is escaped by another.
 
 use gossip_core::Value;
 
 use crate::api::items::{RequestError, SendError};
 
 const ERROR_MARKER: &[u8] = b"\xfferror: ";
+const AGENT_ERROR_MARKER: &[u8] = b"\0gossip/error:";
 const VALUE_MARKER: &[u8] = b"\xffvalue: ";
+
+/// The kind of an error that names none.
+const DEFAULT_KIND: &str = "failed";
 
 /// An error of this length fits the smallest datagram.
 const MAX_ERROR_BYTES: usize = 256;
 
-pub(crate) fn encode_value(value: Vec<u8>) -> Vec<u8> {
-    if value.starts_with(ERROR_MARKER) || value.starts_with(VALUE_MARKER) {
+/// What the payload of an answer stands for.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Reply<'a> {
+    /// The handler's result.
+    Value(&'a [u8]),
+    /// Why there is no result.
+    Error {
+        /// A word for programs, such as `timeout`.
+        kind: String,
+        /// A sentence for people.
+        reason: String,
+    },
+}
+
+impl<'a> Reply<'a> {
+    /// Reads the payload of an answer, whether a handle or an agent has sent it.
+    #[must_use]
+    pub fn parse(payload: &'a [u8]) -> Self {
+        if let Some(reason) = payload.strip_prefix(ERROR_MARKER) {
+            return Self::Error {
+                kind: DEFAULT_KIND.into(),
+                reason: String::from_utf8_lossy(reason).into_owned(),
+            };
+        }
+        if let Some(error) = payload.strip_prefix(AGENT_ERROR_MARKER) {
+            let text = String::from_utf8_lossy(error);
+            let (kind, reason) = text.split_once(':').unwrap_or((DEFAULT_KIND, &text));
+            return Self::Error {
+                kind: kind.into(),
+                reason: reason.into(),
+            };
+        }
+        Self::Value(payload.strip_prefix(VALUE_MARKER).unwrap_or(payload))
+    }
+}
+
+/// The payload of an answer with this value.
+#[must_use]
+pub fn encode_value(value: Vec<u8>) -> Vec<u8> {
+    let markers = [ERROR_MARKER, AGENT_ERROR_MARKER, VALUE_MARKER];
+    if markers.iter().any(|marker| value.starts_with(marker)) {
         return [VALUE_MARKER, &value].concat();
     }
     value
+}
+
+/// The payload of an agent's error. `kind` has no colon.
+#[must_use]
+pub fn encode_agent_error(kind: &str, reason: &str) -> Vec<u8> {
+    [AGENT_ERROR_MARKER, kind.as_bytes(), b":", reason.as_bytes()].concat()
 }
 
 pub(crate) fn encode_error(message: &str) -> Vec<u8> {
@@ -26,13 +76,10 @@ pub(crate) fn encode_error(message: &str) -> Vec<u8> {
 }
 
 pub(crate) fn decode(answer: Value) -> Result<Value, RequestError> {
-    if let Some(message) = answer.as_bytes().strip_prefix(ERROR_MARKER) {
-        let message = String::from_utf8_lossy(message).into_owned();
-        return Err(RequestError::Failed(message));
-    }
-    match answer.as_bytes().strip_prefix(VALUE_MARKER) {
-        Some(value) => Ok(Value::new(value).map_err(SendError::from)?),
-        None => Ok(answer),
+    match Reply::parse(answer.as_bytes()) {
+        Reply::Error { reason, .. } => Err(RequestError::Failed(reason)),
+        Reply::Value(value) if value.len() == answer.len() => Ok(answer),
+        Reply::Value(value) => Ok(Value::new(value).map_err(SendError::from)?),
     }
 }
 
@@ -49,10 +96,22 @@ mod tests {
             ERROR_MARKER,
             VALUE_MARKER,
             b"\xfferror: no",
+            b"\0gossip/error:failed:no",
         ] {
             let answer = Value::new(encode_value(value.to_vec())).unwrap();
             assert_eq!(decode(answer).unwrap().as_bytes(), value);
         }
+    }
+
+    #[test]
+    fn the_error_of_an_agent_is_no_value() {
+        let answer = Value::new(b"\0gossip/error:timeout:too slow: 4 s".as_slice()).unwrap();
+        assert_eq!(
+            answer.as_bytes(),
+            encode_agent_error("timeout", "too slow: 4 s")
+        );
+        let error = RequestError::Failed("too slow: 4 s".into());
+        assert_eq!(decode(answer), Err(error));
     }
 
     #[test]
