@@ -1,10 +1,8 @@
-//! The answer that reports a failed query handler.
+//! The answer that reports a failed or missing query handler.
 //!
-//! The wire format has no status field, so the error is a payload with a reserved prefix:
-//! `\0gossip/error:KIND:REASON`. It is valid UTF-8, which an embedded node can display as it is.
+//! The wire format has no status field, so the error is a payload with a reserved prefix (rule Q10).
 
-/// No text answer starts with NUL.
-const ERROR_PREFIX: &str = "\0gossip/error:";
+use gossip_net::internal::{Reply, encode_agent_error};
 
 /// The ways in which a query handler fails.
 #[derive(Clone, Copy, Debug)]
@@ -13,6 +11,7 @@ pub(crate) enum ErrorKind {
     Timeout,
     TooLarge,
     Busy,
+    Unhandled,
 }
 
 /// A failed query handler's result.
@@ -31,6 +30,7 @@ impl AnswerError {
             ErrorKind::Timeout => "timeout",
             ErrorKind::TooLarge => "too_large",
             ErrorKind::Busy => "busy",
+            ErrorKind::Unhandled => "unhandled",
         };
         Self {
             kind: kind.to_owned(),
@@ -38,17 +38,20 @@ impl AnswerError {
         }
     }
 
+    /// The error for a topic that nothing answers.
+    pub(crate) fn unhandled() -> Self {
+        Self::new(ErrorKind::Unhandled, "for this topic is missing")
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
-        format!("{ERROR_PREFIX}{}:{}", self.kind, self.reason).into_bytes()
+        encode_agent_error(&self.kind, &self.reason)
     }
 
     /// Parses an answer's payload. Returns `None` for a successful answer.
     pub(crate) fn decode(payload: &[u8]) -> Option<Self> {
-        let text = String::from_utf8_lossy(payload.strip_prefix(ERROR_PREFIX.as_bytes())?);
-        let (kind, reason) = text.split_once(':').unwrap_or(("failed", &text));
-        Some(Self {
-            kind: kind.to_owned(),
-            reason: reason.to_owned(),
-        })
+        match Reply::parse(payload) {
+            Reply::Value(_) => None,
+            Reply::Error { kind, reason } => Some(Self { kind, reason }),
+        }
     }
 }

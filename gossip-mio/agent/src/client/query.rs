@@ -33,9 +33,9 @@ const DEFAULT_ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Send a query to other members and print their answers
 ///
 /// An agent answers with the output of its handler for that query. Without one, it answers with its
-/// attribute of that name, or with an empty answer. The query ends when every member that is up has
-/// answered, or after 5 s. --timeout changes that, up to 60 s. A failed handler does not count as an
-/// answer.
+/// attribute of that name, or else with an error. An error does not count as an answer. The query
+/// ends when every member that is up has answered, or after 5 s. --timeout changes that, up to 60 s.
+/// To ping the members, query the topic gossip/ping, which needs no handler.
 #[derive(Args, Debug)]
 pub(crate) struct Query {
     /// The topic, such as role
@@ -164,7 +164,7 @@ impl Query {
         let begun = Instant::now();
         let mut stream = link.follow(&query)?;
         let (mut answers, mut last) = (Vec::new(), QueryEvent::Other);
-        let (mut failed, mut empty) = (0, 0);
+        let mut failed = 0;
         while let Some(event) = next_as::<QueryEvent>(&mut stream).map_err(|e| link.broken(&e))? {
             if self.client.is_json() {
                 self.client.report().text(&event.to_string())?;
@@ -172,7 +172,6 @@ impl Query {
             if let QueryEvent::Answer(answer) = &event.value {
                 let took = format!("{} ms", begun.elapsed().as_millis());
                 failed += usize::from(answer.error.is_some());
-                empty += usize::from(answer.error.is_none() && payload_of(answer).is_empty());
                 answers.push(vec![
                     plain(&answer.name).into(),
                     took.into(),
@@ -202,12 +201,6 @@ impl Query {
             print_diagnostic("warning", warning);
         }
         let need = self.need.map_or(0, |need| need.of(all));
-        if need > 0 && empty > 0 {
-            let warning = format!(
-                "{empty} of {all} answers are empty, and count for --need: a member without a handler for this query answers that way too"
-            );
-            print_diagnostic("warning", &warning);
-        }
         match answers.len() - failed {
             _ if all == 0 && need > 0 => Err(Failure::Unmet(
                 "the query reached no other member: check gossip members".to_owned(),

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use gossip_mio::Handle;
-use gossip_mio::gossip_core::{Command, Event, Node, Value};
+use gossip_mio::gossip_core::{AnswerToken, Command, Event, Node, Value};
+use gossip_net::internal::encode_value;
 use serde_json::json;
 
 use crate::base::answer::{AnswerError, ErrorKind};
@@ -12,7 +13,7 @@ use crate::output::report::{Line, Names, print_diagnostic};
 use crate::services::handlers::Handlers;
 
 /// Answers a query with the output of its handler, or else with this node's attribute of that
-/// name. Without either, an empty answer acknowledges the query. Other events are ignored.
+/// name. Without either, the answer is an error. Other events are ignored.
 pub(crate) fn respond(handle: &Handle, handlers: &Arc<Handlers>, event: &Event) {
     let Event::Query { token, name, .. } = event else {
         return;
@@ -20,13 +21,21 @@ pub(crate) fn respond(handle: &Handle, handlers: &Arc<Handlers>, event: &Event) 
     if start_handler(handle, handlers, event) {
         return;
     }
-    let payload = handle.read(|node| {
-        let value = node.member(node.id())?.attribute(name)?;
-        Value::new(value).ok()
-    });
-    let (token, payload) = (*token, payload.unwrap_or_default());
-    // If the answer is too late, the requester lists this node as missing.
-    let _ = handle.command(Command::Answer { token, payload });
+    let attribute = handle.read(|node| Some(node.member(node.id())?.attribute(name)?.to_vec()));
+    answer(handle, *token, attribute.ok_or_else(AnswerError::unhandled));
+}
+
+fn answer(handle: &Handle, token: AnswerToken, outcome: Result<Vec<u8>, AnswerError>) {
+    let mut bytes = outcome.map_or_else(|error| error.encode(), encode_value);
+    if bytes.len() > handle.read(Node::max_answer) {
+        let problem = "wrote an answer that exceeds max_datagram";
+        print_diagnostic("warning", &format!("a query handler {problem}"));
+        bytes = AnswerError::new(ErrorKind::TooLarge, problem).encode();
+    }
+    if let Ok(payload) = Value::new(bytes) {
+        // If the answer is too late, the requester lists this node as missing.
+        let _ = handle.command(Command::Answer { token, payload });
+    }
 }
 
 /// Passes a query to its handler. Returns whether it has one.
@@ -39,13 +48,6 @@ fn start_handler(handle: &Handle, handlers: &Arc<Handlers>, event: &Event) -> bo
     let fields = timed(json!(Line::of(event, &names)));
     let (handle, token) = (handle.clone(), *token);
     handlers.answer(&fields, payload.as_bytes(), move |outcome| {
-        let mut bytes = outcome.unwrap_or_else(|error| error.encode());
-        if bytes.len() > handle.read(Node::max_answer) {
-            let problem = "wrote an answer that exceeds max_datagram";
-            print_diagnostic("warning", &format!("a query handler {problem}"));
-            bytes = AnswerError::new(ErrorKind::TooLarge, problem).encode();
-        }
-        // If the answer is too late, the requester lists this node as missing.
-        let _ = handle.answer(token, bytes);
+        answer(&handle, token, outcome);
     })
 }

@@ -16,6 +16,7 @@ use gossip_mio::gossip_core::{
 };
 use serde_json::{Value, json};
 
+use crate::base::answer::AnswerError;
 use crate::output::report::print_diagnostic;
 use crate::services::diagnosis::Diagnosis;
 use crate::services::health::{Health, Transfers};
@@ -353,9 +354,10 @@ impl Peers {
                     self.heard().insert(*from, Instant::now());
                     self.answer(question, *from, *token, payload);
                 }
-                // A query from a newer version.
+                // A query from a newer version, or a misspelt one.
                 None if name.as_str().starts_with("gossip/") => {
-                    self.reply(*token, gossip_core::Value::default());
+                    let error = gossip_core::Value::new(AnswerError::unhandled().encode());
+                    self.reply(*token, error.unwrap_or_default());
                 }
                 None => return false,
             },

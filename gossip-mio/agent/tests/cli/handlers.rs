@@ -316,7 +316,7 @@ fn a_query_handler_answers_with_its_output_or_with_an_error() {
     ] {
         assert_eq!(answer(&a, topic, "")["error"], error);
     }
-    assert_eq!(answer(&a, "end", "")["payload"], "");
+    assert_eq!(answer(&a, "end", "")["error"], "unhandled");
     assert_eq!(written(&observed), "echo/x\nrole\nfail\nhang\nflood\nend\n");
 
     let echoed = a.cli(&["query", "echo/x", "\x1b[2J", "--need", "all"]);

@@ -22,7 +22,7 @@ fn a_query_that_needs_all_needs_at_least_one() {
     run(&a, "wait --members 2 --timeout 40s");
     let filtered = [&query[..], &["--role", "none"]].concat();
     assert_fails(&a.cli(&filtered), 4, "reached no other member");
-    assert_fails(&a.cli(&query), 0, "1 of 1 answers are empty");
+    assert_fails(&a.cli(&query), 4, "0 of 1 answered");
 }
 
 #[test]

@@ -1,9 +1,11 @@
-//! The targets and the timeout of `gossip query`.
+//! The targets, the errors and the timeout of `gossip query`.
 
-use serde_json::Value;
+use gossip_mio::{Config, RequestError};
+use serde_json::{Value, json};
 
-use crate::control::{raw, stderr};
-use crate::map::{assert_fails, ready, run};
+use crate::agent::{LIMIT, cluster};
+use crate::control::{raw, stderr, stdout};
+use crate::map::{assert_fails, post, ready, run};
 
 #[test]
 fn a_target_passes_every_filter_and_globs_are_opt_in() {
@@ -57,4 +59,62 @@ fn a_timeout_above_the_limit_is_accepted_with_a_warning() {
         assert!(output.status.success());
         assert_eq!(stderr(&output).contains("at most 60 s"), warns);
     }
+}
+
+#[test]
+fn a_topic_without_a_handler_fails_and_a_ping_needs_none() {
+    let a = ready("a", &[]);
+    let _b = ready("b", &["--seed", &a.address]);
+    run(&a, "wait --members 2 --timeout 40s");
+    for topic in ["deploy", "gossip/pign"] {
+        let query = a.cli(&["query", topic, "--need=all", "--timeout=40s"]);
+        assert_fails(&query, 4, "0 of 1 answered");
+        assert!(stdout(&query).contains("handler for this topic is missing"));
+    }
+    run(&a, "query gossip/ping --need=all --timeout=40s");
+}
+
+#[test]
+fn an_agent_and_a_library_read_the_errors_and_the_values_of_each_other() {
+    const LIKE_AN_ERROR: &[u8] = b"\0gossip/error:failed:no";
+    let a = ready("a", &[]);
+    let mut config = Config::new("library", "127.0.0.1:0".parse().unwrap());
+    config.node.cluster = cluster();
+    config.seeds = vec![a.address.clone()];
+    let (library, _) = gossip_mio::spawn(config).unwrap();
+    let mut requests = library.serve("deploy").unwrap();
+    library.wait_ready(LIMIT).unwrap();
+    run(&a, "wait --members 2 --timeout 40s");
+
+    let query = ["query", "deploy", "--need=all", "--timeout=40s", "--json"];
+    let [failed, answered] = std::thread::scope(|scope| {
+        scope.spawn(move || {
+            requests.next().unwrap().fail("no disk");
+            requests.next().unwrap().reply(LIKE_AN_ERROR);
+        });
+        [(); 2].map(|()| a.cli(&query))
+    });
+    let event = |output| {
+        stdout(output)
+            .lines()
+            .next()
+            .unwrap()
+            .parse::<Value>()
+            .unwrap()
+    };
+    assert_fails(&failed, 4, "0 of 1 answered");
+    assert_eq!(event(&failed)["reason"], "no disk");
+    assert_fails(&answered, 0, "");
+    assert_eq!(
+        event(&answered)["payload"],
+        str::from_utf8(LIKE_AN_ERROR).unwrap()
+    );
+
+    let set = json!({ "key": "odd", "value": str::from_utf8(LIKE_AN_ERROR).unwrap() });
+    assert_eq!(post(&a, "/v1/set", &set.to_string()).0, 200);
+    let agent = serde_json::from_value(a.json(&["status"])["id"].take()).unwrap();
+    let value = library.request(agent, "odd", "", LIMIT).unwrap();
+    assert_eq!(value.as_bytes(), LIKE_AN_ERROR);
+    let missing = RequestError::Failed("the handler for this topic is missing".into());
+    assert_eq!(library.request(agent, "deploy", "", LIMIT), Err(missing));
 }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use gossip_mio::gossip_core::{ClockDeviation, DownReason, Event, JoinCause, Severity, Value};
+use gossip_net::internal::Reply;
 use serde_json::json;
 
 use super::{Line, Names, Tone, rounded, subject};
-use crate::base::answer::AnswerError;
 use crate::output::log::Level;
 use crate::output::map::{describe_change, describe_conflict, describe_drop};
 use crate::output::printable::{plain, readable};
@@ -217,13 +217,14 @@ impl Line {
 
     /// An answer to a query, or the error of the handler that should have produced it.
     fn answer(payload: &Value) -> Self {
-        let Some(error) = AnswerError::decode(payload.as_bytes()) else {
-            return Self::new("answer", "answer", Tone::Plain).with_details(readable(payload));
-        };
-        Self::new("answer", "no answer", Tone::Doubt)
-            .with_details(plain(&error.reason))
-            .with("error", error.kind)
-            .with("reason", error.reason)
+        match Reply::parse(payload.as_bytes()) {
+            Reply::Value(_) => Self::new("answer", "answer", Tone::Plain)
+                .with_details(readable(&unescaped(payload))),
+            Reply::Error { kind, reason } => Self::new("answer", "no answer", Tone::Doubt)
+                .with_details(plain(&reason))
+                .with("error", kind)
+                .with("reason", reason),
+        }
     }
 
     /// Adds the event's serde fields, so that the JSON can be deserialised as an `Event`, and a
@@ -235,6 +236,9 @@ impl Line {
         }
         if let Ok(serde_json::Value::Object(form)) = serde_json::to_value(event) {
             self.fields.extend(form);
+        }
+        if let Event::Answer { payload, .. } = event {
+            self = self.with("payload", json!(unescaped(payload)));
         }
         if let Event::Conflict { standing, lost, .. } = event {
             for (field, versions) in [("standing", standing), ("lost", lost)] {
@@ -260,5 +264,13 @@ fn sense(by: ClockDeviation) -> (&'static str, Duration) {
     match by {
         ClockDeviation::Ahead(by) => ("ahead of", by),
         ClockDeviation::Behind(by) => ("behind", by),
+    }
+}
+
+/// The payload of an answer, without the marker that sets a value apart from an error.
+fn unescaped(payload: &Value) -> Value {
+    match Reply::parse(payload.as_bytes()) {
+        Reply::Value(value) => Value::new(value).unwrap_or_default(),
+        Reply::Error { .. } => payload.clone(),
     }
 }
