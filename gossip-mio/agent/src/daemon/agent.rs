@@ -40,8 +40,9 @@ use crate::storage::unused::UnusedStores;
 ///
 /// Ctrl-C or SIGTERM leaves the cluster gracefully, and a second signal more than half a second
 /// later exits immediately. A leave that cannot hand over the node's data within --leave-timeout
-/// exits with 1, as does an agent that cannot close its store. With config files or TLS, SIGHUP
-/// reloads the files. SIGUSR1 prints the status to standard error.
+/// exits with 1, as does an agent that cannot close its store. SIGHUP reloads the config files and
+/// the TLS files. It ends only an agent that has neither and runs on a terminal. SIGUSR1 prints the
+/// status to standard error.
 #[derive(Args, Debug)]
 #[command(after_long_help = help::TOPICS)]
 pub(crate) struct Options {

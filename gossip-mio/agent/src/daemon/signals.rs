@@ -7,7 +7,7 @@ use crate::base::failure::Failure;
 use crate::client::status;
 use crate::control::Control;
 use crate::output::report::{print_diagnostic, print_stderr};
-use crate::platform::{Signal, signals::Signals};
+use crate::platform::{Signal, signals::Signals, system};
 use crate::services::reload::Reload;
 use crate::settings::Flags;
 
@@ -18,19 +18,17 @@ pub(super) struct ServiceSignals {
 }
 
 impl ServiceSignals {
-    /// Without files to reload, SIGHUP keeps its inherited action: it ends the agent when its
-    /// terminal closes, except under `nohup`.
+    /// On a terminal and without files to reload, SIGHUP keeps its inherited action: it ends the
+    /// agent when that terminal closes, except under `nohup`.
     pub(super) fn listen(flags: &Flags) -> Result<Self, Failure> {
         let listen = |signal| {
             Signals::new(&[signal])
                 .map_err(|e| Failure::Runtime(format!("cannot listen for signals: {e}")))
         };
+        let means_reload = flags.has_files() || !system::has_controlling_terminal();
         Ok(Self {
             status: listen(Signal::Status)?,
-            hangups: flags
-                .has_files()
-                .then(|| listen(Signal::Hangup))
-                .transpose()?,
+            hangups: means_reload.then(|| listen(Signal::Hangup)).transpose()?,
         })
     }
 

@@ -143,6 +143,34 @@ fn an_agent_keeps_ignoring_sighup_if_it_was_started_that_way() {
     a.wait_for("leave_completed", |_| true);
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn sighup_ends_an_agent_without_files_only_on_a_terminal() {
+    use std::os::unix::process::ExitStatusExt;
+
+    let start = |script: &str, terminal: &str| {
+        let mut session = Command::new("setsid");
+        session.args(["env", "--default-signal=HUP", "sh", "-c", script]);
+        session
+            .arg(env!("CARGO_BIN_EXE_gossip"))
+            .env("TERMINAL", terminal);
+        Agent::spawn(session, "100ms", "a", &["--stdin"])
+    };
+    let mut service = start(r#"exec "$0" "$@""#, "");
+    service.signal("-HUP");
+    service.send_line("put k=v");
+    service.wait_for("map_changed", |line| line["new"] == "v");
+
+    let (keyboard, _line) = crate::top::open_terminal(80, 24);
+    let terminal = rustix::pty::ptsname(&keyboard, Vec::new()).unwrap();
+    // The first terminal that the leader of a session opens becomes its controlling one.
+    let script = r#"exec "$0" "$@" 3<>"$TERMINAL""#;
+    let mut trial = start(script, terminal.to_str().unwrap());
+    trial.signal("-HUP");
+    assert_eq!(ended(&mut trial.child), None);
+    assert_eq!(trial.child.wait().unwrap().signal(), Some(1));
+}
+
 /// Starts an agent with human-readable output, which can be read line by line.
 pub(crate) fn spawn_with_text_output(more: &[&str]) -> std::process::Child {
     let base = [

@@ -7,6 +7,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, poll};
+use rustix::fs::{Mode, OFlags};
 use rustix::net::sockopt;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use socket2::Socket;
@@ -21,6 +22,13 @@ pub(crate) fn host_name() -> Option<OsString> {
 pub(crate) fn terminal_size() -> io::Result<(u16, u16)> {
     let size = rustix::termios::tcgetwinsize(io::stdout())?;
     Ok((size.ws_col, size.ws_row))
+}
+
+/// Whether the process has a terminal that sends SIGHUP when it closes.
+pub(crate) fn has_controlling_terminal() -> bool {
+    // A serial line would otherwise wait for its carrier.
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    rustix::fs::open("/dev/tty", flags, Mode::empty()).is_ok()
 }
 
 /// Quotes a path as one shell word.

@@ -17,6 +17,11 @@ pub(crate) fn terminal_size() -> io::Result<(u16, u16)> {
     ratatui::crossterm::terminal::size()
 }
 
+/// A console sends no SIGHUP.
+pub(crate) const fn has_controlling_terminal() -> bool {
+    false
+}
+
 pub(crate) const fn await_input(_: &Socket, _: Duration) -> bool {
     true
 }
