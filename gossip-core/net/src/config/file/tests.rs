@@ -132,6 +132,34 @@ fn durations_and_sizes_are_exact_or_refused() {
     );
 }
 
+/// The same JSON, with every integer as a float.
+fn with_floats(json: Json) -> Json {
+    match json {
+        Json::Number(number) => json!(number.as_f64()),
+        Json::Object(fields) => {
+            let fields = fields.into_iter();
+            fields
+                .map(|(key, value)| (key, with_floats(value)))
+                .collect()
+        }
+        other => other,
+    }
+}
+
+#[test]
+fn every_integer_can_be_a_float_without_a_fraction() {
+    let config = customised();
+    assert_eq!(read(with_floats(write(&config))), config);
+    let quoted = read(protocol(json!({ "max_map": "1.34217728e+08" })));
+    assert_eq!(quoted.max_map, 128 << 20);
+    for key in ["max_map", "max_members", "fanout"] {
+        for number in [1.5, -1.0, 1e10, 1e300] {
+            let error = refusal(protocol(json!({ key: number })));
+            assert!(error.contains(&format!("{key}: expected")), "{error}");
+        }
+    }
+}
+
 #[test]
 fn an_error_names_the_setting_and_the_remedy() {
     for (input, expected) in [

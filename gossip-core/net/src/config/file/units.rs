@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use super::whole::parse_whole;
+
 const SECOND_NANOS: u128 = 1_000_000_000;
 const MINUTE_NANOS: u128 = 60 * SECOND_NANOS;
 const HOUR_NANOS: u128 = 60 * MINUTE_NANOS;
@@ -76,6 +78,9 @@ pub(super) fn format_duration(duration: Duration) -> String {
 /// Parses a number of bytes, such as `1400`, `10 kB` or `64MiB`. `64M` is refused, because programs
 /// disagree on whether it is decimal or binary.
 pub(super) fn parse_size(text: &str) -> Option<u128> {
+    if let Some(bytes) = parse_whole(text.trim()) {
+        return Some(bytes);
+    }
     let (number, unit) = split_before(text.trim(), char::is_alphabetic);
     let bytes = match unit.to_ascii_lowercase().as_str() {
         // The point in `64.000` is probably a thousands separator.

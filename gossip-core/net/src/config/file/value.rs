@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use gossip_core::Name;
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
-use serde::de::{Error, IntoDeserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{DeserializeOwned, Error, IntoDeserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::units::{format_duration, parse_duration, parse_size};
+use super::whole::Whole;
 
 /// Reads a table of settings. An error starts with its key, which most formats would not name.
 pub(super) fn with_key<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
@@ -38,10 +39,20 @@ pub(super) fn read<'de, T: Deserialize<'de>, U, D: Deserializer<'de>>(
     value.ok_or_else(|| D::Error::custom(format_args!("expected {form}")))
 }
 
-/// A type that serde reads by itself.
-pub trait Plain {
+/// A type that needs no unit.
+pub trait Plain: DeserializeOwned {
     /// What a valid value looks like.
     const FORM: &str;
+
+    /// Reads a value. `None` if it is invalid.
+    fn read<'de, D: Deserializer<'de>>(from: D) -> Option<Self> {
+        Self::deserialize(from).ok()
+    }
+}
+
+fn integer<'de, T: TryFrom<u64>, D: Deserializer<'de>>(from: D) -> Option<T> {
+    let Whole(number) = Whole::deserialize(from).ok()?;
+    T::try_from(number).ok()
 }
 
 impl Plain for bool {
@@ -50,18 +61,34 @@ impl Plain for bool {
 
 impl Plain for u8 {
     const FORM: &str = "a whole number from 0 to 255 without quotes";
+
+    fn read<'de, D: Deserializer<'de>>(from: D) -> Option<Self> {
+        integer(from)
+    }
 }
 
 impl Plain for u16 {
     const FORM: &str = "a whole number from 0 to 65535 without quotes";
+
+    fn read<'de, D: Deserializer<'de>>(from: D) -> Option<Self> {
+        integer(from)
+    }
 }
 
 impl Plain for u32 {
     const FORM: &str = "a whole number from 0 to 4294967295 without quotes";
+
+    fn read<'de, D: Deserializer<'de>>(from: D) -> Option<Self> {
+        integer(from)
+    }
 }
 
 impl Plain for usize {
     const FORM: &str = "a whole number without quotes or a sign";
+
+    fn read<'de, D: Deserializer<'de>>(from: D) -> Option<Self> {
+        integer(from)
+    }
 }
 
 impl Plain for f64 {
@@ -83,16 +110,28 @@ impl Plain for Vec<String> {
 
 impl<T: Plain> Plain for Option<T> {
     const FORM: &str = T::FORM;
+
+    fn read<'de, D: Deserializer<'de>>(from: D) -> Option<Self> {
+        let given = Option::<Present<T>>::deserialize(from).ok()?;
+        Some(given.map(|Present(value)| value))
+    }
+}
+
+/// The value inside an `Option`.
+struct Present<T>(T);
+
+impl<'de, T: Plain> Deserialize<'de> for Present<T> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        plain(from).map(Self)
+    }
 }
 
 /// Reads a [`Plain`] value.
 ///
 /// # Errors
 /// If the value has another type, or is out of the range of this one.
-pub fn plain<'de, T: Plain + Deserialize<'de>, D: Deserializer<'de>>(
-    from: D,
-) -> Result<T, D::Error> {
-    read(from, T::FORM, Some)
+pub fn plain<'de, T: Plain, D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
+    T::read(from).ok_or_else(|| D::Error::custom(format_args!("expected {}", T::FORM)))
 }
 
 /// Reads an enum by the name of its variant. The error lists the names, also for a boolean or a
@@ -121,14 +160,14 @@ pub(super) fn name<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Name>, D
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Quantity {
-    Bare(u64),
+    Bare(Whole),
     Text(String),
 }
 
 impl Quantity {
     fn text(self) -> String {
         match self {
-            Self::Bare(number) => number.to_string(),
+            Self::Bare(Whole(number)) => number.to_string(),
             Self::Text(text) => text.trim().into(),
         }
     }
