@@ -12,6 +12,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use gossip_mio::gossip_core::{
     AddressRange, AddressRangeError, Compression, Encryption, Event, Key, MAX_KEY, MAX_VALUE, Value,
 };
+use gossip_net::internal::config_file::parse_whole;
 
 use crate::base::invisible::is_easily_overlooked;
 use crate::base::{entry, variables, variants};
@@ -106,14 +107,12 @@ pub(crate) fn explain_path(path: &Path) -> String {
 
 /// A small count, such as the fanout.
 pub(crate) fn count(text: &str) -> Result<u8, String> {
-    text.parse()
-        .map_err(|_| "expected a whole number from 1 to 16".to_owned())
+    parse_whole(text).ok_or_else(|| "expected a whole number from 1 to 16".to_owned())
 }
 
 /// A number of members or connections.
 pub(crate) fn members(text: &str) -> Result<u16, String> {
-    text.parse()
-        .map_err(|_| "expected a whole number from 0 to 65535".to_owned())
+    parse_whole(text).ok_or_else(|| "expected a whole number from 0 to 65535".to_owned())
 }
 
 /// Wraps the parser of a list element, so that a comma-separated environment variable may have a

@@ -10,6 +10,7 @@ use std::ffi::OsStr;
 use std::sync::LazyLock;
 
 use clap::Command;
+use gossip_net::internal::config_file::parse_whole;
 use serde_json::Value as Json;
 use toml::{Table, Value};
 
@@ -202,7 +203,7 @@ fn assignment(key: &'static str, default: &Json, text: &str) -> Result<Assignmen
             whole.parse().map_or_else(|_| whole.into(), Value::Float)
         }
         // Text may be a size with a unit.
-        Json::Number(_) => whole.parse().map_or_else(|_| whole.into(), Value::Integer),
+        Json::Number(_) => parse_whole(whole).map_or_else(|| whole.into(), Value::Integer),
         Json::Array(_) => items.collect::<Vec<_>>().into(),
         Json::Object(_) => {
             let pairs = items.map(|item| {

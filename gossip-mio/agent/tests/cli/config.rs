@@ -323,3 +323,27 @@ fn completions_and_manual_pages_name_the_commands() {
     assert_eq!(written.status.code(), Some(0));
     assert!(page.unwrap().contains("advertise"));
 }
+
+#[cfg(unix)]
+#[test]
+fn whole_numbers_are_read_as_helm_renders_them() {
+    let text =
+        "[protocol]\nmax_map = 1.34217728e+08\nmax_members = 1e+06\n[http]\nmax_streams = 9.0";
+    let file = File::new("helm", text);
+    let mut command = gossip(&[]);
+    command.env("GOSSIP_PROTOCOL_MAX_TOMBSTONES", "1e+03");
+    command.env("GOSSIP_PROTOCOL_MAX_VALUE", "1.048575e+06");
+    command.env("GOSSIP_HTTP_MAX_PERSISTENT", "1e+02");
+    let a = Agent::spawn(command, "100ms", "a", &["--config", file.path()]);
+    let response = crate::control::raw(&a, "GET /v1/config HTTP/1.1\r\n\r\n");
+    for setting in [
+        r#""max_map":134217728,"#,
+        r#""max_members":1000000,"#,
+        r#""max_streams":9,"#,
+        r#""max_tombstones":1000,"#,
+        r#""max_value":1048575,"#,
+        r#""max_persistent":100"#,
+    ] {
+        assert!(response.contains(setting), "{setting} in {response}");
+    }
+}
