@@ -69,7 +69,7 @@ fn is_local(host: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::token::TokenFile;
+    use crate::settings::token::{Exposure, TokenFile};
 
     /// The status of the refusal, or 200 if the request is admitted.
     fn status(guard: &Guard, method: &str, target: &str, host: &str, authorization: &str) -> u16 {
@@ -115,7 +115,11 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "secret").unwrap();
         let guard = Guard {
-            token: Some(TokenFile::read(file.path()).unwrap().into()),
+            token: Some(
+                TokenFile::read(file.path(), Exposure::Loopback)
+                    .unwrap()
+                    .into(),
+            ),
             is_public: true,
             is_dev: true,
         };

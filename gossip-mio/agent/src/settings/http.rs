@@ -8,7 +8,7 @@ use clap::Args;
 use gossip_net::internal::config_file::value::{path, plain};
 use serde::{Deserialize, Serialize};
 
-use super::token::{self, TokenFile};
+use super::token::{self, Exposure, TokenFile};
 use crate::base::failure::Failure;
 use crate::base::parse;
 
@@ -32,7 +32,8 @@ pub(crate) struct Http {
     public: Option<bool>,
 
     /// Require the bearer token in this file for HTTP requests, except /livez and /readyz. The
-    /// status page prompts for it. The file is watched for changes
+    /// status page prompts for it. Off loopback, it needs at least 16 characters. The file is
+    /// watched for changes
     #[arg(
         long = "http-token-file",
         env = "GOSSIP_HTTP_TOKEN_FILE",
@@ -108,7 +109,14 @@ impl Http {
 
     /// A warning about the contents of the token file.
     pub(crate) fn token_warning(&self) -> Option<String> {
-        self.token_file.as_deref().and_then(token::warning)
+        token::warning(self.token_file()?, self.exposure())
+    }
+
+    fn exposure(&self) -> Exposure {
+        match self.exposed_address() {
+            Some(_) => Exposure::Network,
+            None => Exposure::Loopback,
+        }
     }
 
     fn is_public(&self) -> bool {
@@ -125,7 +133,9 @@ impl Http {
                 "--http {address} exposes all of the agent's data to other hosts: use 127.0.0.1, or allow it with --http-public"
             )));
         }
-        let token = self.token_file.as_deref().map(TokenFile::read);
+        let token = self
+            .token_file()
+            .map(|path| TokenFile::read(path, self.exposure()));
         let guard = Guard {
             token: token.transpose()?.map(Arc::new),
             is_public: self.is_public(),

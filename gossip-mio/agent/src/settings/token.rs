@@ -10,6 +10,16 @@ use crate::base::failure::Failure;
 use crate::base::text;
 use crate::output::report::print_diagnostic;
 
+/// The minimum length of a token that other hosts can try to guess.
+const MIN_EXPOSED_TOKEN_CHARS: usize = 16;
+
+/// Who can connect to the listener.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Exposure {
+    Loopback,
+    Network,
+}
+
 /// A token file and the token last read from it.
 #[derive(Debug)]
 pub(crate) struct TokenFile {
@@ -18,13 +28,15 @@ pub(crate) struct TokenFile {
     path: Option<Mutex<PathBuf>>,
     /// `None` while the file is unusable. The previous token may have been revoked.
     token: RwLock<Option<Zeroizing<String>>>,
+    exposure: Exposure,
 }
 
 impl TokenFile {
-    pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
+    pub(crate) fn read(path: &Path, exposure: Exposure) -> Result<Self, Failure> {
         Ok(Self {
             path: path.is_file().then(|| Mutex::new(path.to_owned())),
-            token: RwLock::new(Some(read(path)?)),
+            token: RwLock::new(Some(read(path, exposure)?)),
+            exposure,
         })
     }
 
@@ -42,7 +54,7 @@ impl TokenFile {
             return false;
         };
         let path = path.lock().unwrap_or_else(PoisonError::into_inner);
-        let new = read(&path);
+        let new = read(&path, self.exposure);
         let mut token = self.token.write().unwrap_or_else(PoisonError::into_inner);
         if new.as_ref().ok() == token.as_ref() {
             return false;
@@ -61,7 +73,7 @@ impl TokenFile {
 }
 
 /// Reads the token.
-fn read(path: &Path) -> Result<Zeroizing<String>, Failure> {
+fn read(path: &Path, exposure: Exposure) -> Result<Zeroizing<String>, Failure> {
     let shown = path.display();
     let text = text::read(path, text::SETTINGS_LIMIT);
     let text =
@@ -70,14 +82,21 @@ fn read(path: &Path) -> Result<Zeroizing<String>, Failure> {
         "" => Err(Failure::Usage(format!(
             "the token file {shown} is empty: write a long random token to it"
         ))),
+        token
+            if exposure == Exposure::Network && token.chars().count() < MIN_EXPOSED_TOKEN_CHARS =>
+        {
+            Err(Failure::Usage(format!(
+                "the token in {shown} has fewer than {MIN_EXPOSED_TOKEN_CHARS} characters, so other hosts could guess it: write a random one with gossip keygen FILE"
+            )))
+        }
         token => Ok(Zeroizing::new(token.to_owned())),
     }
 }
 
 /// A warning if the token is probably not the intended one.
-pub(super) fn warning(path: &Path) -> Option<String> {
+pub(super) fn warning(path: &Path, exposure: Exposure) -> Option<String> {
     // A pipe can be read only once.
-    let token = path.is_file().then(|| read(path).ok())??;
+    let token = path.is_file().then(|| read(path, exposure).ok())??;
     describe_doubt(path, &token)
 }
 

@@ -140,6 +140,41 @@ fn a_configured_token_is_required() {
     assert!(empty.contains("is empty"), "{empty}");
 }
 
+#[test]
+fn a_short_token_is_refused_off_loopback() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("token");
+    let config = folder.path().join("config");
+    let http = format!("[http]\nlisten = '0.0.0.0:0'\npublic = true\ntoken_file = {path:?}");
+    fs::write(&config, http).unwrap();
+    let config = config.to_str().unwrap();
+    let short = "x".repeat(15);
+    fs::write(&path, &short).unwrap();
+    assert_eq!(output(&["config", "check", config]).status.code(), Some(2));
+    assert!(refused(&["--config", config]).contains("fewer than 16 characters"));
+
+    let long = "x".repeat(16);
+    fs::write(&path, &long).unwrap();
+    let a = Agent::start("a", &["--config", config]);
+    let mut address: SocketAddr = a.json(&["status"])["http"]
+        .as_str()
+        .unwrap()
+        .parse()
+        .unwrap();
+    address.set_ip([127, 0, 0, 1].into());
+    let status_with = |token| {
+        status(
+            address,
+            "GET /v1/status",
+            &format!("Authorization: Bearer {token}\r\n"),
+        )
+    };
+    assert_eq!(status_with(&long), 200);
+    fs::write(&path, &short).unwrap();
+    assert!(!a.cli(&["reload"]).status.success());
+    assert_eq!([status_with(&short), status_with(&long)], [401, 401]);
+}
+
 /// The error output of an agent that refuses to start because of its arguments.
 fn refused(more: &[&str]) -> String {
     let output = output(&[&["agent", "--name", "a", "--bind", "127.0.0.1:0"], more].concat());
