@@ -127,6 +127,9 @@ fn live(
     let unused = store_file.as_deref().map(UnusedStores::beside);
     let unused = unused.unwrap_or_default();
     settings.check_store_name(&unused)?;
+    if has_store {
+        systemd::extend_start_timeout();
+    }
     let opened = settings.store()?;
     if is_store_new && let Some(warning) = unused.warning() {
         print_diagnostic("warning", &warning);

@@ -3,6 +3,7 @@
 //! `READY=1` means that the agent is running. It does not wait for the cluster, so that a missing
 //! seed cannot fail the unit or block the boot. `STATUS=` carries the node's readiness.
 
+use std::ffi::OsString;
 use std::time::Duration;
 use std::{env, process, thread};
 
@@ -15,9 +16,26 @@ use crate::platform::system::notify;
 /// The time between status checks.
 const NOTIFY_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long opening the store may take, as in the startup probe of the Kubernetes manifest.
+const STORE_OPEN_TIMEOUT: Duration = Duration::from_mins(10);
+
+fn notify_socket() -> Option<OsString> {
+    env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty())
+}
+
+/// Asks for the time to open a store. By default systemd kills a service that has not started
+/// within 90 s, and every restart would then be killed too.
+pub(crate) fn extend_start_timeout() {
+    if let Some(socket) = notify_socket() {
+        let state = format!("EXTEND_TIMEOUT_USEC={}", STORE_OPEN_TIMEOUT.as_micros());
+        // `spawn_notifier` reports a socket that does not work.
+        let _ = notify(&socket, &state);
+    }
+}
+
 /// Reports startup, then starts a thread for updates. Does nothing without `NOTIFY_SOCKET`.
 pub(crate) fn spawn_notifier(handle: Handle, interval: Duration) {
-    let Some(socket) = env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else {
+    let Some(socket) = notify_socket() else {
         return;
     };
     if let Err(error) = notify(&socket, "READY=1") {

@@ -166,6 +166,22 @@ fn an_abstract_notification_socket_gets_readiness_status_and_keepalives() {
 }
 
 #[test]
+fn an_agent_asks_for_ten_minutes_before_it_opens_its_store() {
+    let folder = tempfile::tempdir().unwrap();
+    let socket = folder.path().join("notify");
+    let manager = UnixDatagram::bind(&socket).unwrap();
+    // The agent fails as it opens this store, so a notification can only have come before that.
+    fs::write(folder.path().join("a.redb"), "no store").unwrap();
+    let mut command = gossip(&["agent", "--name=a", "--bind=127.0.0.1:0", "--state"]);
+    command.arg(folder.path()).env("NOTIFY_SOCKET", &socket);
+    assert!(!command.output().unwrap().status.success());
+    manager.set_nonblocking(true).unwrap();
+    let mut buffer = [0; 256];
+    let length = manager.recv(&mut buffer).unwrap();
+    assert_eq!(&buffer[..length], b"EXTEND_TIMEOUT_USEC=600000000\n");
+}
+
+#[test]
 fn stopping_the_unit_lets_the_agent_and_its_handlers_finish() {
     assert!(UNIT.lines().any(|line| line == "KillMode=mixed"));
     let timeout = UNIT
