@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
 use super::node_tables::{AdmitTable, ProtocolTable};
 use super::secrets::{self, Keys};
-use super::sections::{Advertise, DEFAULT_PORT, EncryptionTable, TlsTable, bind};
+use super::sections::{Advertise, DEFAULT_PORT, EncryptionTable, TlsTable, bind, write_bind};
 use super::value::{
     choice, duration, name, plain, size, some_choice, table, with_key, write_duration,
 };
@@ -33,7 +33,7 @@ pub struct ConfigFile {
     #[serde(deserialize_with = "name")]
     pub name: Option<Name>,
     /// The address to bind.
-    #[serde(deserialize_with = "bind")]
+    #[serde(deserialize_with = "bind", serialize_with = "write_bind")]
     pub bind: SocketAddr,
     /// Sets `advertise` or `advertise_host`.
     pub advertise: Option<Advertise>,

@@ -27,6 +27,11 @@ pub(super) fn bind<'de, D: Deserializer<'de>>(from: D) -> Result<SocketAddr, D::
     })
 }
 
+/// Writes an address as the text that [`bind`] reads. Serde's own form is binary in a binary format.
+pub(super) fn write_bind<S: Serializer>(address: &SocketAddr, to: S) -> Result<S::Ok, S::Error> {
+    to.collect_str(address)
+}
+
 /// The address to advertise, or the name to derive it from at start.
 #[derive(Clone, Debug, Serialize)]
 #[serde(into = "String")]

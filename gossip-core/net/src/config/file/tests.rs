@@ -161,6 +161,15 @@ fn every_integer_can_be_a_float_without_a_fraction() {
 }
 
 #[test]
+fn a_configuration_round_trips_in_a_binary_format() {
+    let mut config = parse(json!({ "advertise": "192.0.2.1:1" })).unwrap();
+    config.node = customised();
+    let bytes = cbor4ii::serde::to_vec(Vec::new(), &config).unwrap();
+    let copy: crate::Config = cbor4ii::serde::from_slice(&bytes).unwrap();
+    assert_eq!(json!(copy), json!(config));
+}
+
+#[test]
 fn an_error_names_the_setting_and_the_remedy() {
     for (input, expected) in [
         (
