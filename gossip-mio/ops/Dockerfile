@@ -2,7 +2,7 @@
 #   docker build -f gossip-mio/ops/Dockerfile -t gossip .
 # Run it with --stop-timeout 30. An image cannot set that, and a leave may take 20 s.
 
-FROM rust:1-alpine AS build
+FROM rust:1.100-alpine AS build
 RUN apk add --no-cache musl-dev
 WORKDIR /source
 COPY . .
