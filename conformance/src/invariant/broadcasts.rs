@@ -1,6 +1,6 @@
 //! Invariants of broadcast delivery.
 
-use core::ops::RangeInclusive;
+use core::ops::{Range, RangeInclusive};
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,26 +27,106 @@ pub struct Broadcasts {
     retaining: BTreeMap<NodeId, Generation>,
     /// The receivers and senders between whom a removal is about to be reported.
     removing: BTreeSet<(NodeId, NodeId)>,
+    /// When each node's current process started.
+    started: BTreeMap<NodeId, Duration>,
+    /// When a broadcast from each process's log was last delivered. A log entry has no remaining
+    /// TTL, so a node that passes it on over the channel counts from its delivery.
+    last_logged_delivery: BTreeMap<(NodeId, Generation), Duration>,
+    pub(crate) age_error: AgeError,
+}
+
+/// What has happened in a run that makes a broadcast seem younger than it is.
+#[derive(Debug, Default)]
+pub(crate) struct AgeError {
+    /// The longest time that a datagram has taken to reach a process.
+    longest_transit: Duration,
+    /// The time for which processes were paused, with datagrams waiting or their clocks stopped.
+    paused: Duration,
+    /// The lowest and highest offsets of any wall clock, in milliseconds.
+    clock_offsets: (i64, i64),
+    /// Whether a datagram was lost. A flow retransmits it with the TTL that remained at first.
+    has_loss: bool,
+}
+
+impl AgeError {
+    /// The rounding and the rate of clocks that a node allows for, within a TTL of a minute.
+    const MARGIN: Duration = Duration::from_millis(70);
+    /// For how long a flow retransmits at the default interval.
+    const RETRANSMISSION: Duration = Duration::from_secs(4);
+
+    pub(crate) fn on_transit(&mut self, time: Duration) {
+        self.longest_transit = self.longest_transit.max(time);
+    }
+
+    pub(crate) fn on_pause(&mut self, time: Duration) {
+        self.paused += time;
+    }
+
+    pub(crate) fn on_clock(&mut self, ahead_ms: i64) {
+        let (lowest, highest) = self.clock_offsets;
+        self.clock_offsets = (lowest.min(ahead_ms), highest.max(ahead_ms));
+    }
+
+    pub(crate) const fn on_loss(&mut self) {
+        self.has_loss = true;
+    }
+
+    /// The bound for a broadcast that has passed through at most `hops` links.
+    fn bound(&self, hops: usize) -> Duration {
+        let (lowest, highest) = self.clock_offsets;
+        let transit = self.longest_transit * u32::try_from(hops).unwrap_or(u32::MAX);
+        let retransmission = Self::RETRANSMISSION * u32::from(self.has_loss);
+        let clocks = Duration::from_millis(highest.abs_diff(lowest));
+        Self::MARGIN + transit + retransmission + self.paused + clocks
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Sent {
     name: Key,
     payload: Value,
+    at: Duration,
+    is_logged: bool,
     /// The earliest time at which the broadcast may expire.
     until: Duration,
 }
 
 impl Broadcasts {
-    /// Records a broadcast that a node accepted, which does not expire before `until`.
-    pub(crate) fn sent(&mut self, writer: NodeId, name: Key, payload: Value, until: Duration) {
+    /// Records the start of a process.
+    pub(crate) fn start(&mut self, node: NodeId, now: Duration) {
+        self.started.insert(node, now);
+    }
+
+    fn start_of(&self, node: NodeId) -> Duration {
+        self.started.get(&node).copied().unwrap_or_default()
+    }
+
+    /// Records a broadcast that a node accepted, and the time for which it retains it.
+    pub(crate) fn sent(
+        &mut self,
+        writer: NodeId,
+        name: Key,
+        payload: Value,
+        kept: Range<Duration>,
+    ) {
         let incarnations = self.sent.entry(writer).or_insert_with(|| vec![Vec::new()]);
         if let Some(incarnation) = incarnations.last_mut() {
             incarnation.push(Sent {
                 name,
                 payload,
-                until,
+                at: kept.start,
+                is_logged: false,
+                until: kept.end,
             });
+        }
+    }
+
+    /// Records that a broadcast of a node's current process is in its log.
+    pub(crate) fn logged(&mut self, writer: NodeId, number: u64) {
+        let incarnation = self.sent.get_mut(&writer).and_then(|all| all.last_mut());
+        let index = usize::try_from(number.saturating_sub(1)).unwrap_or(usize::MAX);
+        if let Some(sent) = incarnation.and_then(|it| it.get_mut(index)) {
+            sent.is_logged = true;
         }
     }
 
@@ -71,8 +151,7 @@ impl Broadcasts {
         self.removing.insert((reader, writer));
     }
 
-    /// Records the end of a process. Its successor restarts the numbering, and receives all
-    /// broadcasts again.
+    /// Records the end of a process. Its successor restarts the numbering.
     pub(crate) fn end(&mut self, node: NodeId) {
         if let Some(incarnations) = self.sent.get_mut(&node) {
             incarnations.push(Vec::new());
@@ -84,7 +163,7 @@ impl Broadcasts {
     }
 
     /// Checks an event: only real broadcasts are delivered, each once and in the sender's order,
-    /// and none is skipped unless it has expired.
+    /// and none is skipped unless it has expired or predates the reader, which must then skip it.
     pub(crate) fn observe(
         &mut self,
         reader: NodeId,
@@ -136,9 +215,24 @@ impl Broadcasts {
                 before,
             });
         }
+        let start = self.start_of(reader);
+        let error = self.age_error.bound(self.started.len());
+        // Two processes of a sender may have sent the same broadcast under the same number.
+        let candidates = incarnations.iter().filter(|it| is_among(it, event, number));
+        let mut seems_sent = Duration::ZERO;
+        for (_, sent) in candidates.filter_map(|it| numbered_after(it, number - 1).next()) {
+            seems_sent = seems_sent.max(sent.at);
+            if sent.is_logged {
+                let previous = (self.last_logged_delivery).insert((writer, incarnation_start), now);
+                seems_sent = seems_sent.max(previous.unwrap_or_default());
+            }
+        }
+        if seems_sent + error < start {
+            return Some(Violation::BroadcastBeforeStart { writer, number });
+        }
         let mut passed =
             numbered_after(written, before).take_while(|(skipped, _)| *skipped < number);
-        let skipped = passed.find(|(_, sent)| now < sent.until);
+        let skipped = passed.find(|(_, sent)| start <= sent.at && now < sent.until);
         skipped
             .filter(|_| !self.lagged.contains(&reader))
             .map(|(number, _)| Violation::BroadcastMissing { writer, number })
@@ -192,7 +286,8 @@ impl Broadcasts {
         processes.insert(incarnation_start, number).unwrap_or(0)
     }
 
-    /// At quiescence, checks that a live reader has received a live writer's unexpired broadcasts.
+    /// At quiescence, checks that a live reader has received the unexpired broadcasts that a live
+    /// writer has sent since the reader started.
     #[must_use]
     pub(crate) fn missing(
         &self,
@@ -208,8 +303,9 @@ impl Broadcasts {
             .delivered
             .get(&reader)
             .and_then(|delivered| delivered.get(&writer));
+        let start = self.start_of(reader);
         let kept = numbered_after(present, 0).filter(|(_, sent)| now < sent.until);
-        let (number, _) = kept.last()?;
+        let (number, _) = kept.last().filter(|(_, sent)| start <= sent.at)?;
         let last = delivered.and_then(|delivered| match self.running.get(&writer) {
             Some(incarnation_start) => delivered.get(incarnation_start),
             None => delivered.values().next_back(),
@@ -268,7 +364,7 @@ mod tests {
         let mut broadcasts = Broadcasts::default();
         for (payload, until) in [("a", 10), ("b", 20), ("c", 30)] {
             let payload = Value::new(payload).unwrap();
-            broadcasts.sent(WRITER, key("x"), payload, until * SECOND);
+            broadcasts.sent(WRITER, key("x"), payload, Duration::ZERO..until * SECOND);
         }
         broadcasts
     }
@@ -318,15 +414,28 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_resets_deliveries_and_numbering() {
+    fn a_broadcast_from_before_the_start_is_not_owed_and_its_delivery_is_caught() {
         let mut broadcasts = three();
         broadcasts.observe(READER, &event(7, 1, "a"), SECOND);
         broadcasts.end(READER);
+        broadcasts.start(READER, SECOND);
+        assert_eq!(broadcasts.missing(READER, WRITER, SECOND), None);
         let again = broadcasts.observe(READER, &event(7, 1, "a"), SECOND);
-        assert_eq!(again, None);
+        assert_matches!(again, Some(Violation::BroadcastBeforeStart { .. }));
+    }
+
+    #[test]
+    fn a_restart_resets_the_numbering() {
+        let mut broadcasts = three();
+        broadcasts.observe(READER, &event(7, 1, "a"), SECOND);
         broadcasts.end(WRITER);
         assert_eq!(broadcasts.missing(READER, WRITER, SECOND), None);
-        broadcasts.sent(WRITER, key("x"), Value::new("d").unwrap(), 40 * SECOND);
+        broadcasts.sent(
+            WRITER,
+            key("x"),
+            Value::new("d").unwrap(),
+            SECOND..40 * SECOND,
+        );
         let first = broadcasts.observe(READER, &event(8, 1, "d"), SECOND);
         assert_eq!(first, None);
     }

@@ -4,7 +4,7 @@
 //! see the check fail. Violations are returned as values; nothing here panics.
 //!
 //! - [`step`]: the limits on the outputs of any one input.
-//! - [`Broadcasts`]: each is delivered to all, once and in the sender's order.
+//! - [`Broadcasts`]: each is delivered to all that were running, once and in the sender's order.
 //! - [`History`]: a view never regresses, and never contains what was not written.
 //! - `Maps`: no map value is lost, resurrected or misreported.
 //! - `Counters`: no increment counts twice, or after a delete that has seen it.
@@ -262,6 +262,13 @@ pub enum Violation {
         /// The number of the previous delivery.
         before: u64,
     },
+    /// A process delivered a broadcast that was sent before it started.
+    BroadcastBeforeStart {
+        /// The sender.
+        writer: NodeId,
+        /// Its number.
+        number: u64,
+    },
     /// An unexpired broadcast was skipped, or is still undelivered at quiescence.
     BroadcastMissing {
         /// The sender.
@@ -490,6 +497,12 @@ impl fmt::Display for Violation {
                 number,
                 before,
             } => write!(f, "delivers broadcast {number} of {writer} after {before}"),
+            Self::BroadcastBeforeStart { writer, number } => {
+                write!(
+                    f,
+                    "delivers broadcast {number} of {writer}, which predates its start"
+                )
+            }
             Self::BroadcastMissing { writer, number } => {
                 write!(f, "has not delivered broadcast {number} of {writer}")
             }

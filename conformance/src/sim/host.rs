@@ -99,6 +99,8 @@ pub(crate) struct SocketBuffer {
     bytes: usize,
     /// When the host went to sleep. It receives nothing until it wakes.
     pub(crate) asleep_since: Option<Time>,
+    /// When the pause began.
+    pub(crate) paused_since: Option<Time>,
 }
 
 /// Linux's default receive buffer size, and its approximate overhead per datagram.

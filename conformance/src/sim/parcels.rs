@@ -2,6 +2,7 @@
 
 use super::arena::{Arena, Slot};
 use super::network::Endpoint;
+use super::time::Time;
 use crate::num::{narrow, position};
 
 /// A datagram in flight.
@@ -11,6 +12,7 @@ pub(crate) struct Parcel {
     pub(crate) to: Endpoint,
     pub(crate) slot: Slot,
     pub(crate) leg: Leg,
+    pub(crate) sent: Time,
 }
 
 /// Where a datagram is.

@@ -4,8 +4,11 @@
 //! - It delivers every broadcast that was sent since it started, because no fault outlasts the
 //!   retention. The exception is what no peer had delivered when the sender crashed.
 //! - It never skips such a broadcast without reporting the miss.
+//! - It delivers none that was sent before it started, unless it was in transit then, and none that
+//!   its predecessor has delivered.
 
 use core::ops::RangeInclusive;
+use std::collections::VecDeque;
 
 use gossip_core::{Command, Event, Generation, Key, NodeId, Value};
 
@@ -13,9 +16,13 @@ use super::checker::Checker;
 use super::cluster::Cluster;
 use super::host::{Host, PerHost};
 use super::payload::{Payload, topic};
+use crate::num::count;
 
 /// How long the stream of a process is remembered after the start of the next one.
 const RETENTION_MS: u64 = 600_000;
+
+/// How long before a start a broadcast may have been sent and still count as in transit.
+const MAX_TRANSIT_MS: u64 = 500;
 
 /// The low bits of an operation's number hold its position in its stream.
 const POSITION_BITS: u32 = 40;
@@ -28,6 +35,8 @@ struct Stream {
     sender: Host,
     incarnation_start: Generation,
     sent: u64,
+    /// When the latest broadcasts were sent: at least those within [`MAX_TRANSIT_MS`].
+    recent_ms: VecDeque<u64>,
     /// The highest number that any process has delivered.
     delivered: u64,
     /// If the sender has crashed, the value of `delivered` at that time.
@@ -43,11 +52,21 @@ struct Receiver {
     position: u64,
     /// The last number that was sent before it started.
     joined_after: u64,
+    /// The last number that it must not deliver.
+    too_old: u64,
+    /// The last number that any process of the host has delivered.
+    delivered: u64,
 }
 
 impl Stream {
     fn payload(&self, number: u64) -> Payload {
         Payload::mixed((self.serial << POSITION_BITS) | number)
+    }
+
+    /// Forgets the times of the broadcasts that are no longer in transit.
+    fn forget_arrived(&mut self, now_ms: u64) {
+        let arrived = (self.recent_ms).partition_point(|at| at + MAX_TRANSIT_MS < now_ms);
+        self.recent_ms.drain(..arrived);
     }
 
     /// The numbers that a host's current process must still deliver.
@@ -126,7 +145,12 @@ fn on_broadcast(
         let details = format_args!("{number} of {:?} at {host:?}", stream.sender);
         cluster.report("a broadcast had a wrong payload", details);
     }
+    if number <= stream.receivers[host].too_old {
+        let details = format_args!("{number} of {:?} at {host:?}", stream.sender);
+        cluster.report("a broadcast from before the start was delivered", details);
+    }
     stream.advance(cluster, host, number, number);
+    stream.receivers[host].delivered = number;
     stream.delivered = stream.delivered.max(number);
 }
 
@@ -148,7 +172,11 @@ impl Checker for Broadcasts {
         };
         let payload = stream.payload(stream.sent + 1).to_value();
         let is_accepted = cluster.offer(host, Command::Broadcast { name, payload });
-        stream.sent += u64::from(is_accepted);
+        if is_accepted {
+            stream.sent += 1;
+            stream.forget_arrived(cluster.now_ms);
+            stream.recent_ms.push_back(cluster.now_ms);
+        }
         is_accepted
     }
 
@@ -193,9 +221,14 @@ impl Checker for Broadcasts {
         self.streams
             .retain(|it| it.replaced_ms.is_none_or(|at| now_ms < at + RETENTION_MS));
         for stream in &mut self.streams {
+            stream.forget_arrived(now_ms);
+            let delivered = stream.receivers[host].delivered;
+            let arrived = stream.sent - count(stream.recent_ms.len());
             stream.receivers[host] = Receiver {
                 position: 0,
                 joined_after: stream.sent,
+                too_old: arrived.max(delivered),
+                delivered,
             };
         }
         self.starts += 1;
@@ -204,6 +237,7 @@ impl Checker for Broadcasts {
             sender: host,
             incarnation_start: node.generation(),
             sent: 0,
+            recent_ms: VecDeque::new(),
             delivered: 0,
             survived: None,
             replaced_ms: None,

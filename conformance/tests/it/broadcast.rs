@@ -37,9 +37,10 @@ impl Path {
     }
 }
 
-/// Starts one more node.
-fn join(cluster: &mut Cluster) {
+/// Starts one more node, which cannot join until the network is healed.
+fn start_cut_off(cluster: &mut Cluster) {
     let number = cluster.add("newcomer");
+    cluster.cut_off([number]);
     cluster.start(number);
 }
 
@@ -130,11 +131,12 @@ fn a_partitioned_node_gets_a_broadcast_later_unless_it_has_expired() {
 fn a_new_member_gets_only_unexpired_broadcasts() {
     for path in PATHS {
         let mut cluster = path.form(short_ttl(3));
+        start_cut_off(&mut cluster);
         cluster.broadcast(0, "news", "early");
         run(&mut cluster, 25 * SECOND);
         cluster.broadcast(0, "news", "late");
         run(&mut cluster, 10 * SECOND);
-        join(&mut cluster);
+        cluster.heal();
         let delivered = run(&mut cluster, 10 * SECOND);
         assert_eq!(readers(&delivered), [3]);
         assert!(delivered.iter().all(|(.., payload)| payload == "late"));
@@ -148,11 +150,12 @@ fn a_new_member_gets_no_expired_broadcast_of_a_crashed_sender() {
     for path in PATHS {
         for (seconds, expected) in [(10, vec![3]), (120, vec![])] {
             let mut cluster = path.form(short_ttl(3));
+            start_cut_off(&mut cluster);
             cluster.broadcast(2, "news", "last words");
             run(&mut cluster, SECOND);
             cluster.crash(2);
             run(&mut cluster, seconds * SECOND);
-            join(&mut cluster);
+            cluster.heal();
             let delivered = run(&mut cluster, 10 * SECOND);
             assert_eq!(readers(&delivered), expected, "after {seconds} s");
         }
@@ -220,24 +223,6 @@ fn raising_the_generation_does_not_repeat_broadcasts() {
             );
         }
         cluster.assert_converged();
-    }
-}
-
-/// Deduplication state is lost on restart. The application can still recognise a duplicate by its
-/// sender, incarnation and number.
-#[test]
-fn a_restarted_receiver_gets_unexpired_broadcasts_again() {
-    for path in PATHS {
-        let mut cluster = path.form(short_ttl(3));
-        cluster.broadcast(0, "news", "hello");
-        let first = run(&mut cluster, 5 * SECOND);
-        cluster.restart(1);
-        let again = run(&mut cluster, 5 * SECOND);
-        assert_eq!((readers(&first), readers(&again)), (vec![1, 2], vec![1]));
-        assert_eq!(
-            first[0].2, again[0].2,
-            "the sender's incarnation is unchanged"
-        );
     }
 }
 
@@ -327,6 +312,8 @@ fn hundreds_of_broadcasts_a_second_reach_all_within_a_second() {
 #[test]
 fn a_broadcast_survives_a_partition_in_which_all_clocks_are_ahead() {
     let mut cluster = Cluster::of(1).spare(2).seeds([1]).start();
+    cluster.start(2);
+    cluster.pause(2);
     cluster.broadcast(0, "topic", "payload");
     cluster.start(1);
     cluster.pass(5 * SECOND);
@@ -335,7 +322,7 @@ fn a_broadcast_survives_a_partition_in_which_all_clocks_are_ahead() {
         cluster.break_link(node, 0);
         cluster.set_clock(node, 3_600_000);
     }
-    cluster.start(2);
+    cluster.resume(2);
     cluster.pass(20 * SECOND);
     cluster.heal();
     cluster.set_clock(1, 0);
@@ -347,13 +334,15 @@ fn a_broadcast_survives_a_partition_in_which_all_clocks_are_ahead() {
 #[test]
 fn a_broadcast_survives_a_newcomer_and_its_seed_both_being_an_hour_ahead() {
     let mut cluster = Cluster::of(1).spare(2).seeds([1]).start();
+    cluster.start(2);
+    cluster.pause(2);
     cluster.broadcast(0, "topic", "payload");
     cluster.start(1);
     cluster.pass(5 * SECOND);
     cluster.break_link(0, 2);
     cluster.set_clock(1, 3_600_000);
     cluster.set_clock(2, 3_600_000);
-    cluster.start(2);
+    cluster.resume(2);
     cluster.pass(2 * SECOND);
     cluster.heal();
     cluster.set_clock(1, 0);

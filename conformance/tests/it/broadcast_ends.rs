@@ -151,18 +151,18 @@ fn the_broadcasts_of_several_processes_reach_another_datacenter() {
 }
 
 #[test]
-fn a_newcomer_gets_unexpired_broadcasts_of_an_earlier_process_and_misses_none() {
+fn a_newcomer_neither_gets_nor_misses_the_broadcasts_of_an_earlier_process() {
     let mut cluster = Cluster::of(3).config(brief).form();
     send(&mut cluster, 3);
     cluster.pass(TTL + 5 * SECOND);
     send(&mut cluster, 2);
     cluster.restart(0);
-    for (name, expected) in [("early", (2, 0)), ("late", (0, 0))] {
+    for name in ["early", "late"] {
         cluster.pass(2 * SECOND);
         let newcomer = cluster.add(name);
         cluster.start(newcomer);
         cluster.pass(TTL);
-        assert_eq!(outcome(&cluster, newcomer), expected, "{name}");
+        assert_eq!(outcome(&cluster, newcomer), (0, 0), "{name}");
     }
 }
 

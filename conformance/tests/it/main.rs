@@ -19,6 +19,7 @@ mod bounds;
 mod broadcast;
 mod broadcast_channel;
 mod broadcast_ends;
+mod broadcast_start;
 mod builds;
 mod clocks;
 mod cluster_start;

@@ -310,7 +310,10 @@ pub enum Event {
     // Receive broadcasts.
     /// Another node sent a [`Command::Broadcast`](crate::Command::Broadcast).
     ///
-    /// Each broadcast is delivered at most once per process, in order per sending process. After
+    /// A process hears only the broadcasts that were sent since it started, so the first `number`
+    /// of a sender may be above 1.
+    ///
+    /// Each is delivered at most once, also across restarts, in order per sending process. After
     /// the sender has restarted, late ones with an earlier `incarnation_start` may follow those of
     /// its new process. A broadcast that does not arrive within `broadcast_ttl`, for example during
     /// a partition, is skipped, and [`Event::BroadcastsMissed`] takes its place. While a member lacks
@@ -320,8 +323,7 @@ pub enum Event {
         /// The sender.
         from: NodeId,
         /// The generation at which the sender's process started, even if it has been raised since.
-        /// With `from` and `number` it identifies the broadcast permanently, so an application can
-        /// deduplicate across its own restarts.
+        /// With `from` and `number` it identifies the broadcast permanently.
         incarnation_start: Generation,
         /// The sequence number within the sender's process, starting at 1.
         number: u64,
@@ -336,9 +338,10 @@ pub enum Event {
     /// sender's order, even if they were its last. A cache that relies on broadcasts for
     /// invalidation should clear itself.
     ///
-    /// Broadcasts that were gone before this node joined are reported only if it learns of them
-    /// after the join. Those reported just before [`Event::MemberRemoved`] are delivered after all
-    /// if the sender returns before they expire.
+    /// Broadcasts that predate this process are skipped without a report. Those that were gone
+    /// before it joined are reported only if it learns of them after the join, and cannot tell
+    /// their age. Those reported just before [`Event::MemberRemoved`] are delivered after all if
+    /// the sender returns before they expire.
     #[non_exhaustive]
     BroadcastsMissed {
         /// The sender.

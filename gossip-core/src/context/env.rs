@@ -7,7 +7,7 @@ use crate::api::config::{Config, Dissemination};
 use crate::base::hlc::WallClock;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
-use crate::base::time::Instant;
+use crate::base::time::{Instant, MIN_SET_CLOCK};
 use crate::model::membership::{MemberState, Record};
 use crate::wire::frame::MAX_FRAME_OVERHEAD_BYTES;
 use crate::wire::message::MAX_DELTA_HEADER_BYTES;
@@ -36,6 +36,8 @@ pub(crate) struct Env {
     pub(crate) incarnation_start: Generation,
     /// The address in this node's log.
     pub(crate) address: SocketAddr,
+    /// When this process started.
+    pub(crate) started: Instant,
     /// The latest time of any input. It never runs backwards.
     pub(crate) now: Instant,
     #[cfg(any(
@@ -66,6 +68,18 @@ impl Env {
             .wall(self.now)
             .as_millis()
             .saturating_sub(started_at)
+    }
+
+    /// For how long this process has run, at most. The monotonic clock stops while the host sleeps,
+    /// and only a step of the wall clock reveals that.
+    pub(crate) fn uptime(&self) -> Duration {
+        let awake = self.now - self.started;
+        if self.incarnation_start.stamp().time() < MIN_SET_CLOCK {
+            return awake;
+        }
+        // The wall clock shows whole milliseconds, so it may be one ahead.
+        let by_wall_clock = self.age_of(self.incarnation_start).saturating_sub(1);
+        awake.max(Duration::from_millis(by_wall_clock))
     }
 
     /// This node's identity in a datagram.

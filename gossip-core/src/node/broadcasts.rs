@@ -71,7 +71,7 @@ impl Node {
     pub(super) fn deliver_broadcasts(&mut self, change: &MemberChange) {
         let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
         let logged = &mut self.local.broadcasts;
-        (self.channel).on_log_change(env, members, effects, logged, change);
+        (self.channel).on_log_change(env, members, &self.clocks, effects, logged, change);
         let events = logged.on_log_change(env, members, &self.clocks, change.id, &change.old);
         self.channel.on_logged(env, effects, change.id, events);
     }

@@ -280,6 +280,7 @@ impl Node {
             generation,
             incarnation_start: generation,
             address: identity.address(),
+            started: now,
             now,
             #[cfg(any(
                 feature = "map",
@@ -320,7 +321,7 @@ impl Node {
             #[cfg(feature = "messages")]
             direct: Box::default(),
             #[cfg(feature = "broadcast-channel")]
-            channel: Box::new(Channel::new(now)),
+            channel: Box::default(),
             #[cfg(feature = "messages")]
             pass: Pass::default(),
             #[cfg(feature = "coordinates")]

@@ -61,6 +61,7 @@ pub(crate) fn context(change: impl FnOnce(&mut Config)) -> Context {
             generation,
             incarnation_start: generation,
             address: address(1),
+            started: Instant::ORIGIN,
             now: Instant::ORIGIN,
             #[cfg(any(
                 feature = "map",

@@ -53,6 +53,7 @@ impl World {
             }
             Action::SetClock(id, wall) => {
                 self.host_mut(id)?.wall = wall;
+                self.broadcasts.age_error.on_clock(wall.ahead_ms);
                 let host = self.hosts.get(id.position())?;
                 self.inspector.clock_set(self.now, host, self.hosts.len());
                 self.update_wall_clock(id)
@@ -92,6 +93,7 @@ impl World {
             to,
             slot,
             leg: Leg::Network,
+            sent: self.now,
         });
         self.queue.push(self.now, Due::Arrival(number));
         None
@@ -150,6 +152,9 @@ impl World {
         }
         host.process = Process::Running(Box::new(node));
         host.timer = Timer::UNSET;
+        let (node_id, ahead_ms) = (host.node_id(), host.wall.ahead_ms);
+        self.broadcasts.start(node_id, now.since(Time::START));
+        self.broadcasts.age_error.on_clock(ahead_ms);
         if let Some((at, command)) = correction {
             self.schedule(at, Action::Command(id, command));
         }
@@ -219,6 +224,7 @@ impl World {
         self.queries.excuse(node_id);
         self.messages.excuse(node_id);
         let mut buffer = SocketBuffer::default();
+        buffer.paused_since = Some(self.now);
         buffer.asleep_since = self.host(id).sleeps.then_some(self.now);
         let host = self.host_mut(id)?;
         host.process = match core::mem::replace(&mut host.process, Process::Off) {
@@ -245,6 +251,9 @@ impl World {
         };
         if let Some(since) = buffer.asleep_since {
             host.origin = host.origin.saturating_sub(nanos(now.since(since)));
+        }
+        if let Some(since) = buffer.paused_since {
+            self.broadcasts.age_error.on_pause(now.since(since));
         }
         if timer_first {
             self.wake(id);
@@ -406,14 +415,18 @@ impl World {
             self.writes.insert((node_id, key), value);
         }
         if let (Ok(()), Some((name, payload))) = (accepted, broadcast) {
-            let until = now.since(Time::START) + host.config().broadcast_ttl;
-            self.broadcasts.sent(node_id, name, payload, until);
+            let at = now.since(Time::START);
+            let kept = at..at + host.config().broadcast_ttl;
+            self.broadcasts.sent(node_id, name, payload, kept);
             let own = host
                 .node()
                 .and_then(|node| Some((node, node.member(node_id)?)));
             if let Some((node, own)) = own
                 && let Some(oldest) = own.broadcasts().next()
             {
+                if let Some(latest) = own.logged_broadcasts().last() {
+                    self.broadcasts.logged(node_id, latest.number);
+                }
                 let has_evicted = node.metrics().broadcasts_evicted > 0;
                 (self.broadcasts).retains(node_id, oldest.incarnation_start, has_evicted);
             }

@@ -68,6 +68,7 @@ impl World {
         if parcel.leg == Leg::Network {
             let is_accepted = host.attachment.receive(now, parcel.from, parcel.to);
             let Some(at) = host.link.receive(now, length).filter(|_| is_accepted) else {
+                self.broadcasts.age_error.on_loss();
                 self.parcels.arena_mut().free(parcel.slot);
                 return None;
             };
@@ -81,6 +82,7 @@ impl World {
         if parcel.leg != Leg::Inside {
             self.refuse(parcel);
         }
+        self.broadcasts.age_error.on_transit(now.since(parcel.sent));
         let host = self.hosts.get_mut(parcel.to.host.position())?;
         let is_late = host.is_late();
         match &mut host.process {
@@ -257,6 +259,7 @@ impl World {
                 to: destination,
                 slot,
                 leg: Leg::Network,
+                sent: now,
             };
             let delivery = match departure {
                 Some(at) => (self.network.carry(now, id, to, count(length))).after(at.since(now)),
@@ -271,7 +274,10 @@ impl World {
             });
             match delivery {
                 _ if is_stream => self.enqueue(id, parcel),
-                Delivery::Lost => self.parcels.arena_mut().free(slot),
+                Delivery::Lost => {
+                    self.broadcasts.age_error.on_loss();
+                    self.parcels.arena_mut().free(slot);
+                }
                 Delivery::Once(passage) => self.post(parcel, passage),
                 Delivery::Twice(first, second) => {
                     let bytes = self.parcels.arena().bytes(slot).to_vec();

@@ -143,21 +143,29 @@ pub(super) fn agreement<A: Adapter>(stage: &Stage<A>) -> Check {
 
 const BROADCASTS: u32 = 30;
 
-/// Every peer delivers each broadcast once and in the sender's order, including a peer that joins
-/// before the broadcasts expire.
+/// Longer than a datagram takes to reach a node, even on a busy machine.
+const BROADCAST_TRANSIT: Duration = Duration::from_secs(2);
+
+/// Every peer delivers each broadcast once and in the sender's order. A peer that starts later
+/// delivers only those that were sent since.
 pub(super) fn broadcasts<A: Adapter>(stage: &Stage<A>) -> Check {
     let [a, mut b, mut c] = stage.cluster()?;
     for number in 1..=BROADCASTS {
         let (name, payload) = (key("news")?, value(&number.to_string())?);
         a.commands(Command::Broadcast { name, payload })?;
     }
+    let is_number = |event: &Event, wanted: u32| {
+        matches!(event, Event::Broadcast { number, .. } if *number == u64::from(wanted))
+            .then_some(())
+    };
+    b.expect_event("the last broadcast", |event| is_number(event, BROADCASTS))?;
+    thread::sleep(BROADCAST_TRANSIT);
     let mut d = stage.start("d", &[&a])?;
-    for peer in [&mut b, &mut c, &mut d] {
-        let mut delivered = 0;
-        peer.expect_event("the last broadcast", |event| {
-            delivered += u32::from(matches!(event, Event::Broadcast { .. }));
-            (delivered == BROADCASTS).then_some(())
-        })?;
+    let last = BROADCASTS + 1;
+    let (name, payload) = (key("news")?, value(&last.to_string())?);
+    a.commands(Command::Broadcast { name, payload })?;
+    for (peer, first) in [(&mut b, 1), (&mut c, 1), (&mut d, last)] {
+        peer.expect_event("the last broadcast", |event| is_number(event, last))?;
         // Wait for a later write, so that any duplicate delivery has been emitted.
         let name = peer.name.clone();
         a.sets("marker", &name)?;
@@ -171,7 +179,7 @@ pub(super) fn broadcasts<A: Adapter>(stage: &Stage<A>) -> Check {
             } if *from == a.id => Some((*number, payload.as_bytes())),
             _ => None,
         });
-        let right = (1..=u64::from(BROADCASTS)).map(|number| (number, number.to_string()));
+        let right = (first..=last).map(|number| (u64::from(number), number.to_string()));
         let right: Vec<_> = right.collect();
         let right = right
             .iter()

@@ -218,6 +218,7 @@ impl Handle {
     }
 
     /// Subscribes to the broadcasts of `topic` from now on. They also remain in [`Events`](crate::Events).
+    /// A node hears none that was sent before it started.
     ///
     /// Besides `Event::Broadcast`, the subscription receives the two signs that one may be
     /// missing: `Event::BroadcastsMissed`, whatever the topic was, and `Event::Lagged` if its

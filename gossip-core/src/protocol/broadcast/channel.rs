@@ -4,14 +4,15 @@ mod log_changes;
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use smallvec::SmallVec;
 
 use super::ends::{END_ADVERTISEMENT_ROUNDS, advertise_ends};
 use super::hand_over::{Confirmation, confirm};
 use super::log_path::{delivered_from, marker_in};
-use super::output::item;
-use super::repair::{Repair, respond};
+use super::output::{item, transmit};
+use super::repair::{Repair, response};
 use super::sending::Sending;
 use super::stream::Stream;
 use super::streams::{DELIVERY_PAUSE, Streams, delivery_quota, live_sender};
@@ -43,10 +44,8 @@ pub(crate) struct Network<'a> {
 }
 
 /// The broadcast channel. See the [module](super).
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Channel {
-    /// When this process started.
-    started: Instant,
     streams: Streams,
     /// For each member without a stream, when the broadcasts delivered from its log have expired at
     /// the latest. Their own expiry times depend on two wall clocks, which may differ or be set.
@@ -68,19 +67,6 @@ fn encode_content(name: &str, payload: &[u8]) -> Vec<u8> {
 
 /// Sending.
 impl Channel {
-    pub(crate) fn new(now: Instant) -> Self {
-        Self {
-            started: now,
-            streams: Streams::default(),
-            logged_expiries: BTreeMap::new(),
-            sending: Sending::default(),
-            repair: Repair::default(),
-            confirmation: Confirmation::default(),
-            relay: Relay::default(),
-            next_delivery: None,
-        }
-    }
-
     /// Sends a broadcast over the channel, under the next number of `numbering`.
     ///
     /// # Errors
@@ -245,12 +231,14 @@ impl Channel {
     pub(crate) fn on_request(
         &self,
         effects: &mut Effects,
-        from: (Receiver, NodeId),
+        (to, requester): (Receiver, NodeId),
         parts: Parts<'_>,
     ) {
-        if !confirm(effects, &self.streams, from, parts) {
-            respond(effects, &self.streams, from.0, parts);
+        if confirm(effects, &self.streams, (to, requester), parts) {
+            return;
         }
+        let items = response(&self.streams, parts);
+        transmit(effects, to, BroadcastHead::Response, items);
     }
 
     /// Handles any message but a request. `logged` is the state of the log path.
@@ -291,6 +279,11 @@ impl Channel {
                     self.streams.change(origin, |stream| {
                         if stream.insert(number, content, env.now + left) {
                             stream.on_activity(env.now);
+                        } else {
+                            stream.on_duplicate(number, env.now + left);
+                        }
+                        if source == origin.id && number > stream.position() {
+                            stream.start.on_senders_copy(number);
                         }
                         // An earlier process may have sent it in its log.
                         if !stream.is_superseded {
@@ -352,10 +345,11 @@ impl Channel {
         else {
             return false;
         };
-        let predates_start = end.idle > env.now - self.started;
+        let predates_start = end.idle > env.uptime();
+        let marker = marker_in(env, sender.log());
         let is_unknown = self.streams.get(origin).is_none();
         if is_unknown {
-            let is_earlier = origin.generation < marker_in(env, sender.log()).incarnation_start;
+            let is_earlier = origin.generation < marker.incarnation_start;
             let is_over = predates_start && end.expired == end.last;
             if !is_earlier || is_over || !self.streams.open_superseded(env, effects, origin, 0) {
                 return false;
@@ -365,6 +359,11 @@ impl Channel {
             if live_sender(members, origin.id, stream).is_some() {
                 return stream.on_advertised(end.last);
             }
+            // The marker with this process's TTL is gone. Of two estimates, the shorter one makes
+            // broadcasts seem younger, and so loses none.
+            let successors_ttl = Duration::from_millis(marker.ttl_millis.into());
+            let ttl = end.left.saturating_add(end.idle).min(successors_ttl);
+            stream.start.ttl.get_or_insert(ttl);
             if predates_start && (is_unknown || stream.has_backlog()) {
                 stream.mark_backlog(end.last);
             }
@@ -493,7 +492,9 @@ impl Channel {
         if self.next_delivery.take_if(|at| *at <= env.now).is_some() {
             self.streams.deliver_all(env, effects, &mut quota);
         }
-        (self.repair).request(env, members, effects, &mut self.streams);
+        if (self.repair).request(env, members, effects, &mut self.streams) {
+            self.streams.deliver_all(env, effects, &mut quota);
+        }
         (self.repair).advertise(env, members, effects, &self.streams, network.is_lossy);
         self.finish_input(env, effects, quota);
     }

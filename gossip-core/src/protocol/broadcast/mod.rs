@@ -14,6 +14,7 @@
 //! | Module | Responsibility |
 //! |---|---|
 //! | [`stream`] | order, deduplication and gaps of one sender's broadcasts |
+//! | [`start`] | which broadcasts of a stream were sent since this process started |
 //! | [`streams`] | all streams, their shared memory budget, and delivery |
 //! | [`sending`] | this node's rate limit, pushes and marker |
 //! | [`repair`] | requests for missing broadcasts, and advertisements of the latest |
@@ -30,6 +31,7 @@ mod log_path;
 mod output;
 mod repair;
 mod sending;
+mod start;
 mod stream;
 mod streams;
 

@@ -4,12 +4,13 @@
 //! advertisement within a moment, and by the sender's marker within a round.
 
 use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::output::{item, transmit};
 use super::stream::Stream;
-use super::streams::Streams;
+use super::streams::{Streams, live_sender};
 use crate::base::identity::NodeId;
 use crate::base::logging::log;
 use crate::base::origin::Origin;
@@ -22,7 +23,7 @@ use crate::protocol::dissemination::timing::{
     MAX_REPAIR_REQUESTS, REPAIR_ATTEMPTS_PER_DOUBLING, REPAIR_GRACE, RepairTiming, any_other,
 };
 use crate::protocol::dissemination::trees::listener;
-use crate::wire::broadcast::{BroadcastHead, Numbered, Parts};
+use crate::wire::broadcast::{BroadcastHead, Numbered};
 
 /// The number of requests after which a number that a peer advertised is assumed not to exist.
 const MAX_ADVERTISED_ATTEMPTS: u32 = 24;
@@ -108,20 +109,22 @@ impl Repair {
         requests.into_iter().chain(self.next_advertisement).min()
     }
 
-    /// Sends the requests that are due (rule B11).
+    /// Sends the requests that are due (rule B11). Returns whether a stream has become ready to
+    /// deliver, because its sender cannot be asked about the broadcasts in doubt.
     pub(super) fn request(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
         streams: &mut Streams,
-    ) {
+    ) -> bool {
         self.pending
             .retain(|retry| streams.get(retry.key()).is_some_and(Stream::is_behind));
         let due = self.pending.due(env.now);
         if due.is_empty() {
-            return;
+            return false;
         }
+        let mut is_any_ready = false;
         let (table, own) = (&members.table, env.own_id);
         let local = any_other(env, members, effects, Audience::Channel);
         let bridge = any_bridge(env, members, effects);
@@ -145,16 +148,25 @@ impl Repair {
             let is_source =
                 !stream.is_superseded && table.overlay(Audience::Channel).reaches(own, id);
             let sender = if is_source { id } else { own };
-            let Some(to) = retry.attempt(env, members, &self.timing, sender, other) else {
-                continue;
-            };
+            let to = retry.attempt(env, members, &self.timing, sender, other);
             let want = |(after, upto)| BroadcastItem::Want {
                 origin,
                 after,
                 upto,
             };
-            let ranges = stream.gaps().into_iter().map(want);
-            requests.entry(to).or_default().extend(ranges);
+            if let Some(range) = stream.in_doubt() {
+                if is_source && live_sender(members, id, stream).is_some() {
+                    requests.entry(id).or_default().push(want(range));
+                } else {
+                    streams.change(origin, |stream| stream.start.give_up_inquiry());
+                    is_any_ready = true;
+                }
+                continue;
+            }
+            if let Some(to) = to {
+                let ranges = stream.gaps().into_iter().map(want);
+                requests.entry(to).or_default().extend(ranges);
+            }
         }
         requests.retain(|_, ranges| !ranges.is_empty());
         for (to, ranges) in requests {
@@ -165,6 +177,7 @@ impl Repair {
             let to = Receiver::Member(to);
             transmit(effects, to, BroadcastHead::Request, ranges.into());
         }
+        is_any_ready
     }
 
     /// Sends one peer the positions of the recently active streams, if that is due (rule B11).
@@ -225,8 +238,11 @@ pub(super) fn any_bridge(env: &Env, members: &Members, effects: &mut Effects) ->
     bridge.filter(|bridge| table.overlay(Audience::Channel).reaches(own, *bridge))
 }
 
-/// Answers a request with the held broadcasts in its ranges, up to the size limit.
-pub(super) fn respond(effects: &mut Effects, streams: &Streams, to: Receiver, parts: Parts<'_>) {
+/// The response to a request: the held broadcasts in its ranges, up to the size limit.
+pub(super) fn response<'a>(
+    streams: &Streams,
+    parts: impl Iterator<Item = Numbered<'a>>,
+) -> Arc<[BroadcastItem]> {
     let ranges = parts.filter_map(|part| match part {
         Numbered::Want {
             origin,
@@ -246,5 +262,5 @@ pub(super) fn respond(effects: &mut Effects, streams: &Streams, to: Receiver, pa
         bytes <= MAX_BROADCAST_RESPONSE_BYTES
     });
     let items = fitting.map(|(origin, number, held)| item(origin, number, held));
-    transmit(effects, to, BroadcastHead::Response, items.collect());
+    items.collect()
 }

@@ -3,7 +3,8 @@
 //! # Invariants
 //!
 //! - Every number up to `position` was delivered or skipped exactly once, in order.
-//! - A number is skipped only if it is not held and is at or below `floor`.
+//! - A number is skipped only if it predates this process, or is not held and is at or below
+//!   `floor`.
 //! - `bytes` is the [`cost`] of the held broadcasts.
 
 #[cfg(test)]
@@ -16,6 +17,7 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
+use super::start::{Start, Uptime};
 use crate::base::identity::Generation;
 use crate::base::time::Instant;
 use crate::model::member_log::broadcast::ChannelMarker;
@@ -65,6 +67,8 @@ pub(super) struct Stream {
     pub(super) is_superseded: bool,
     /// For how many more rounds to advertise the stream's end, however old it is.
     pub(super) advertisements_due: u32,
+    /// Which broadcasts were sent since this process started.
+    pub(super) start: Start,
     /// The last number that was delivered or skipped.
     position: u64,
     /// Missing broadcasts up to this number are given up.
@@ -97,11 +101,12 @@ pub(super) struct Stream {
 
 impl Stream {
     /// Creates a stream whose broadcasts up to `position` have been dealt with.
-    pub(super) const fn new(now: Instant, incarnation_start: Generation, position: u64) -> Self {
+    pub(super) fn new(now: Instant, incarnation_start: Generation, position: u64) -> Self {
         Self {
             incarnation_start,
             is_superseded: false,
             advertisements_due: 0,
+            start: Start::default(),
             position,
             floor: 0,
             confirmed: 0,
@@ -173,6 +178,11 @@ impl Stream {
         }
     }
 
+    /// Records for how long a sender that has ended has been idle.
+    pub(super) const fn set_idle(&mut self, now: Instant, idle: Duration) {
+        self.idle = (idle, now);
+    }
+
     pub(super) const fn last_expires(&self) -> Instant {
         self.last_expires
     }
@@ -185,11 +195,16 @@ impl Stream {
     /// What this node knows about the stream's end.
     pub(super) fn known_end(&self, now: Instant) -> StreamEnd {
         let (last, (idle, at)) = (self.last(), self.idle);
+        // A newcomer derives the TTL from the two times, so a late repair must not count as sending.
+        let idle = match self.start.ttl {
+            Some(ttl) => (now + ttl) - self.last_expires,
+            None => idle.saturating_add(now - at),
+        };
         StreamEnd {
             expired: self.floor.max(self.expired).min(last),
             last,
             left: self.last_expires - now,
-            idle: idle.saturating_add(now - at),
+            idle,
         }
     }
 
@@ -232,6 +247,17 @@ impl Stream {
         number > self.position && self.hold(number, content, expires)
     }
 
+    /// Records the expiry of another copy of a held broadcast. The copy that has spent the least
+    /// time in transit shows the age best.
+    pub(super) fn on_duplicate(&mut self, number: u64, expires: Instant) {
+        if let Some(held) = self.held.get_mut(&number)
+            && number > self.position
+            && !self.start.hears(number)
+        {
+            held.expires = held.expires.min(expires);
+        }
+    }
+
     /// Holds a broadcast even if it was delivered. Returns whether it was not held before.
     pub(super) fn hold(&mut self, number: u64, content: &[u8], expires: Instant) -> bool {
         if self.held.contains_key(&number) {
@@ -265,25 +291,56 @@ impl Stream {
     }
 
     /// Advances the position by one broadcast or one gap, if it can (rule B12).
-    pub(super) fn poll(&mut self, now: Instant) -> Option<Delivery> {
+    pub(super) fn poll(&mut self, uptime: Uptime) -> Option<Delivery> {
+        let now = uptime.now;
         loop {
             let first = self.position.checked_add(1)?;
             if let Some(held) = self.held.get(&first) {
-                (self.position, self.backlog, self.rewound_from) = (first, 0, 0);
-                self.horizon = self.horizon.max(held.expires).max(now);
+                let (content, expires) = (Arc::clone(&held.content), held.expires);
+                let is_old = self.predates_start(uptime, first);
+                let is_in_doubt = !is_old
+                    && !self.start.hears(first)
+                    && self.start.doubts(uptime, first, expires);
+                if is_in_doubt && self.start.inquire(now) {
+                    return None;
+                }
+                self.start.end_inquiry();
+                self.position = first;
+                self.horizon = self.horizon.max(expires).max(now);
+                if is_old {
+                    continue;
+                }
+                self.start.hear_from(first);
+                (self.backlog, self.rewound_from) = (0, 0);
                 return Some(Delivery::Event {
                     number: first,
-                    content: Arc::clone(&held.content),
+                    content,
                 });
             }
-            if first > self.floor {
+            // Peers do not retain what they have delivered from the log before the stream began.
+            let logged_before = if self.start.hears(first) {
+                0
+            } else {
+                self.start.logged_before()
+            };
+            if first > self.floor && (first > logged_before || self.start.inquire(now)) {
                 return None;
             }
+            self.start.end_inquiry();
             let next_held = self.after(first).next();
             let gap_end = next_held.map_or(u64::MAX, |(number, _)| number.saturating_sub(1));
-            let last = gap_end.min(self.floor);
+            let given_up = if first > self.floor {
+                logged_before
+            } else {
+                self.floor
+            };
+            let last = gap_end.min(given_up);
             self.horizon = self.horizon.max(now);
-            let unreported = self.backlog.max(self.rewound_from);
+            let unreported = if self.predates_start(uptime, first) {
+                last
+            } else {
+                self.backlog.max(self.rewound_from).max(logged_before)
+            };
             if first > unreported {
                 self.position = last;
                 return Some(Delivery::Missed { first, last });
@@ -292,8 +349,22 @@ impl Stream {
         }
     }
 
+    /// Whether a broadcast was sent before this process started, as it or any later one shows.
+    fn predates_start(&self, uptime: Uptime, number: u64) -> bool {
+        let mut held = self.held.range(number..).take(MAX_GAP_SCAN);
+        !self.start.hears(number)
+            && held.any(|(number, held)| self.start.follows(uptime, *number, held.expires))
+    }
+
+    /// The range `(after, upto]` that the sender is asked for, because it is in doubt (rule B19).
+    pub(super) fn in_doubt(&self) -> Option<(u64, u64)> {
+        let upto = self.last_held().max(self.start.logged_before());
+        (self.start.is_inquiring() && self.position < upto).then_some((self.position, upto))
+    }
+
     /// Gives up all gaps, because the stream is being dropped.
     pub(super) fn close(&mut self) {
+        self.start.give_up_inquiry();
         // Delivering what is held would otherwise skip unexpired broadcasts without a report.
         if !self.held.is_empty() {
             self.backlog = self.backlog.min(self.floor);

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 use core::time::Duration;
 
+use super::start::Uptime;
 use super::stream::{Delivery, Stream};
 use crate::api::event::Event;
 use crate::base::bounded::Bounded;
@@ -293,8 +294,9 @@ impl Streams {
 
 fn deliver(env: &Env, effects: &mut Effects, from: NodeId, stream: &mut Stream, quota: &mut usize) {
     let incarnation_start = stream.incarnation_start;
+    let uptime = Uptime::of(env);
     while *quota > 0
-        && let Some(delivery) = stream.poll(env.now)
+        && let Some(delivery) = stream.poll(uptime)
     {
         *quota = quota.saturating_sub(1);
         match delivery {

@@ -2,12 +2,9 @@
 
 use super::samples::MAX_CLOCK_SAMPLES;
 use crate::base::identity::NodeId;
-use crate::base::time::UnixTime;
+use crate::base::time::{MIN_SET_CLOCK, UnixTime};
 use crate::context::{Env, Members};
 use crate::model::membership::Audience;
-
-/// The start of the year 2000. An earlier time is an uptime, or a clock that was never set.
-const MIN_SET_CLOCK: UnixTime = UnixTime::from_millis(946_684_800_000);
 
 /// The members whose clocks decide, unless this node has no such peer.
 #[cfg(feature = "map")]

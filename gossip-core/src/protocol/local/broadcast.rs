@@ -5,7 +5,7 @@
 //! node that applies a complete delta sees it exactly once. The writer expires it by its own clock
 //! ([`member_log::broadcast`](crate::model::member_log::broadcast)), and every replica then drops
 //! it. Only if the writer may be gone does a node decide expiry itself, by the earliest clock that
-//! it knows (rule B6).
+//! it knows (rule B6). The same clock decides which broadcasts predate this process (rule B4).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -18,7 +18,7 @@ use crate::base::bounded::Bounded;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::{Key, MAX_VALUE, Value};
 use crate::base::origin::Origin;
-use crate::base::time::{Instant, UnixTime};
+use crate::base::time::{Instant, UnixTime, millis};
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::broadcast;
 use crate::model::member_log::broadcast::{Body, BroadcastNumber};
@@ -47,8 +47,9 @@ pub(crate) struct Broadcasts {
     /// writer's log. This prevents duplicates if the process rewrites its broadcasts after clocks
     /// were set back.
     delivered_ahead: Bounded<(NodeId, BroadcastNumber), MAX_DELIVERY_POSITIONS>,
-    /// Writers whose broadcasts look expired, each with the last one delivered. Those broadcasts
-    /// are dropped once a peer's clock is known and the writer has left or was removed.
+    /// Writers whose broadcasts look expired or older than this process, each with the last one
+    /// delivered. Those broadcasts are dropped once a peer's clock is known and the writer has left
+    /// or was removed.
     undecided: Vec<(NodeId, BroadcastNumber)>,
     /// Whether their last review included a peer's clock.
     knew_peer_clock: bool,
@@ -267,8 +268,8 @@ impl Broadcasts {
             return Vec::new();
         };
         let last_delivered = self.last_delivered(record, old);
-        // A live writer expires its own broadcasts, so clocks do not matter. A newly learned member
-        // may have died long ago.
+        // A live writer expires its own broadcasts, so clocks need not. A newly learned member may
+        // have died long ago.
         let writer_decides = record.state() == MemberState::Live && old.frontier() > 0;
         let undecided = self.undecided.iter().position(|(id, _)| *id == from);
         let undecided = undecided.map(|at| self.undecided.swap_remove(at));
@@ -321,6 +322,7 @@ impl Broadcasts {
         let mut has_skipped = false;
         // Under clock skew, delivering an old broadcast is preferred to skipping a new one.
         let [earliest, _] = clocks.range(env);
+        let before_start = last_before_start(env, record.log(), earliest);
         let events = held(record).filter_map(|(body, broadcast)| {
             let is_up_to = |last: BroadcastNumber| {
                 broadcast.incarnation_start == last.incarnation_start
@@ -332,11 +334,16 @@ impl Broadcasts {
                 ExpiryAuthority::Clocks => true,
                 ExpiryAuthority::WriterAfter(last) => is_up_to(last),
             };
-            let expired = clocks_decide && seems_expired(env, &body, earliest);
-            has_skipped |= expired && !known;
+            // If a live writer's broadcast seems expired, the clocks are wrong, and date nothing.
+            let is_skipped = if seems_expired(env, &body, earliest) {
+                clocks_decide
+            } else {
+                broadcast.number <= before_start
+            };
+            has_skipped |= is_skipped && !known;
             let name = Key::short(broadcast.name)?;
             let payload = Value::new(broadcast.payload).ok()?;
-            (!known && !expired).then_some(Event::Broadcast {
+            (!known && !is_skipped).then_some(Event::Broadcast {
                 from,
                 incarnation_start: broadcast.incarnation_start,
                 number: broadcast.number,
@@ -373,6 +380,33 @@ fn encode_within_limit(body: &Body<'_>) -> Result<Vec<u8>, CommandError> {
 /// Whether a broadcast expired more than `max_clock_skew` before `now`.
 fn seems_expired(env: &Env, body: &Body<'_>, now: UnixTime) -> bool {
     UnixTime::from_millis(body.until).saturating_add(env.config.max_clock_skew) < now
+}
+
+/// The number of the last broadcast in a log that was sent before this process started, or 0. `now`
+/// is the time by the earliest known clock.
+pub(crate) fn last_before_start(env: &Env, log: &Log, now: UnixTime) -> u64 {
+    // Both times are rounded down, which must not make a new broadcast look old.
+    let uptime = millis(env.uptime()).saturating_add(1);
+    let start = now.as_millis().saturating_sub(uptime);
+    let began = log.generation().stamp().time().as_millis();
+    let ttl = millis(env.config.broadcast_ttl);
+    let mut last = 0;
+    for entry in log.entries() {
+        let Some(number) = broadcast::number(entry.key) else {
+            continue;
+        };
+        let Some(body) = entry.value.and_then(Body::decode) else {
+            continue;
+        };
+        // The entry's time is too early if the writer's clock is behind, and the one derived from
+        // the expiry if the writer's TTL is shorter than this node's.
+        let written = began.saturating_add(entry.age);
+        if written.max(body.until.saturating_sub(ttl)) >= start {
+            break;
+        }
+        last = number;
+    }
+    last
 }
 
 /// The broadcasts in a member's log, in their writer's order.

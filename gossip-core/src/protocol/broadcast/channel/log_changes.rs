@@ -1,19 +1,35 @@
 //! The channel's inputs from member logs: markers, and broadcasts that travel in a log.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use super::{Channel, encode_content};
 use crate::api::event::Event;
 use crate::base::identity::NodeId;
+use crate::base::key_value::MAX_VALUE;
 use crate::base::origin::Origin;
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::CHANNEL_MARKER;
+use crate::model::member_log::broadcast::ChannelMarker;
 use crate::model::member_log::log::Log;
 use crate::model::membership::MemberState;
 use crate::model::membership::change::MemberChange;
 use crate::protocol::broadcast::log_path::{delivered_from, marker_in};
-use crate::protocol::local::broadcast::{Broadcasts, held_in};
+use crate::protocol::broadcast::stream::cost;
+use crate::protocol::broadcast::streams::buffer_bytes;
+use crate::protocol::clock_skew::ClockSkew;
+use crate::protocol::local::broadcast::{Broadcasts, held_in, last_before_start};
 use crate::wire::broadcast::StreamEnd;
+
+/// Whether all that a marker shows as dropped was sent before this process started. That holds in
+/// the first TTL of a process, unless the sender retains so much that it may have evicted some.
+fn has_dropped_only_old(env: &Env, marker: &ChannelMarker) -> bool {
+    let retained = usize::try_from(marker.last.saturating_sub(marker.dropped));
+    let max_bytes =
+        (retained.unwrap_or(usize::MAX).saturating_add(1)).saturating_mul(cost(&[0; MAX_VALUE]));
+    env.uptime() < Duration::from_millis(marker.ttl_millis.into())
+        && max_bytes < buffer_bytes(env).div_euclid(2)
+}
 
 impl Channel {
     /// Follows the marker in a member's changed log. Call it before the log path processes the
@@ -22,6 +38,7 @@ impl Channel {
         &mut self,
         env: &Env,
         members: &Members,
+        clocks: &ClockSkew,
         effects: &mut Effects,
         logged: &Broadcasts,
         change: &MemberChange,
@@ -39,6 +56,7 @@ impl Channel {
         if change.restarted {
             self.retain_replaced_log(env, effects, logged, origin, &change.old);
         }
+        let has_marker = record.log().get(CHANNEL_MARKER).is_some();
         let is_first = self.streams.get(origin).is_none();
         let is_joining = members.is_joining(env) || !members.is_learned;
         if is_first {
@@ -46,16 +64,30 @@ impl Channel {
             let has_gap = !is_joining
                 && change.was != MemberState::Removed
                 && marker.dropped > delivered_from(logged, origin, &change.old);
-            if !has_gap && record.log().get(CHANNEL_MARKER).is_none() {
+            if !has_gap && !has_marker {
                 return;
             }
             self.open(env, logged, origin, &change.old);
         }
         let is_backlog = is_first && is_joining;
+        let [earliest, _] = clocks.range(env);
+        let mut logged_before = last_before_start(env, record.log(), earliest);
+        if !change.restarted {
+            logged_before = logged_before.max(last_before_start(env, &change.old, earliest));
+        }
         let is_new = self.streams.change(origin, |stream| {
+            stream.start.on_logged_before(logged_before);
+            if has_marker {
+                stream.start.ttl = Some(Duration::from_millis(marker.ttl_millis.into()));
+            } else if logged_before > stream.position() {
+                // Without the sender's TTL, its copies would not show their age.
+                stream.start.give_up_inquiry();
+            }
             let is_new = stream.on_marker(env.now, &marker);
             if is_backlog {
                 stream.mark_backlog(marker.last);
+            } else if has_dropped_only_old(env, &marker) {
+                stream.mark_backlog(marker.dropped);
             }
             is_new
         });
@@ -75,6 +107,7 @@ impl Channel {
         old: &Log,
     ) {
         let expires = self.logged_expiries.remove(&current.id);
+        let idle = expires.map(|at| env.now + env.config.broadcast_ttl - at);
         let expires = expires.unwrap_or(env.now).max(env.now);
         let delivered = logged.position(current.id, old);
         let origin = Origin {
@@ -94,6 +127,7 @@ impl Channel {
             }) {
                 stream.hold(it.number, &encode_content(it.name, it.payload), expires);
             }
+            stream.set_idle(env.now, idle.unwrap_or_default());
             let oldest = stream
                 .after(0)
                 .next()
@@ -131,8 +165,12 @@ impl Channel {
                         id,
                         generation: incarnation_start,
                     };
-                    (self.streams)
-                        .change(origin, |stream| stream.insert(number, &content, expires));
+                    self.streams.change(origin, |stream| {
+                        // The log path has judged its age, which `expires` does not show.
+                        if stream.insert(number, &content, expires) {
+                            stream.start.hear_from(number);
+                        }
+                    });
                 }
                 event => {
                     self.logged_expiries.insert(id, expires);

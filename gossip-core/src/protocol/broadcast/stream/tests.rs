@@ -24,10 +24,18 @@ fn stream() -> Stream {
     Stream::new(at(0), Generation::ZERO, 0)
 }
 
+/// The uptime of a process that is older than every broadcast.
+const fn long_running(now: Instant) -> Uptime {
+    Uptime {
+        now,
+        elapsed: Duration::from_secs(3600),
+    }
+}
+
 /// Each number that the stream passes, and whether it was delivered.
 fn drain(stream: &mut Stream, now: Instant) -> Vec<(u64, bool)> {
     let mut passed = Vec::new();
-    while let Some(delivery) = stream.poll(now) {
+    while let Some(delivery) = stream.poll(long_running(now)) {
         match delivery {
             Delivery::Event { number, content } => {
                 assert_eq!(*content, number.to_le_bytes());
@@ -176,7 +184,8 @@ fn forged_numbers_mask_real_ones_only_until_they_have_expired() {
 fn a_forged_marker_masks_a_sender_only_temporarily() {
     let mut stream = stream();
     stream.on_marker(at(0), &marker(u64::MAX, u64::MAX));
-    assert!(stream.poll(at(0)).is_some() && stream.poll(at(0)).is_none());
+    let uptime = long_running(at(0));
+    assert!(stream.poll(uptime).is_some() && stream.poll(uptime).is_none());
     stream.on_marker(at(1000), &marker(0, 7));
     stream.forget_unconfirmed(at(30_000), SECOND, at(0));
     insert(&mut stream, 8, 60_000);
