@@ -20,6 +20,7 @@ mod broadcast;
 mod broadcast_channel;
 mod broadcast_ends;
 mod broadcast_start;
+mod broadcast_uplink;
 mod builds;
 mod clocks;
 mod cluster_start;

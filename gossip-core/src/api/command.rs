@@ -81,7 +81,8 @@ pub enum Command {
     /// The topic and the payload may total 1,007 bytes.
     ///
     /// It is retained for `broadcast_ttl`; for longer retention, write a map key with a TTL. A
-    /// sender that exceeds its rate gets [`CommandError::BroadcastRateExceeded`].
+    /// sender that exceeds its rate limit or its uplink gets
+    /// [`CommandError::BroadcastRateExceeded`].
     ///
     /// Until this node has joined, and while a member lacks [`Capability::BroadcastChannel`], an
     /// unexpired broadcast counts towards `max_state` and [`MAX_BROADCASTS`]. Beyond those limits
@@ -719,15 +720,16 @@ pub enum CommandError {
         limit: usize,
     },
     /// This node broadcasts faster than a sixteenth of
-    /// [`Config::broadcast_buffer`](crate::Config::broadcast_buffer) per second.
+    /// [`Config::broadcast_buffer`](crate::Config::broadcast_buffer) per second, or faster than the
+    /// network delivers. The broadcast was not sent, so a retry is safe.
     #[error(
-        "broadcasts exceed this node's limit of {limit} bytes per second: send fewer, or raise broadcast_buffer"
+        "broadcasts exceed what the network delivers, or the {limit} bytes per second that broadcast_buffer allows: retry later, or send fewer"
     )]
     #[non_exhaustive]
     BroadcastRateExceeded {
-        /// The limit, in bytes per second.
+        /// The limit that `broadcast_buffer` sets, in bytes per second.
         limit: usize,
-        /// The time after which this broadcast would be accepted.
+        /// The time after which to try again.
         retry_after: Duration,
     },
     /// This node has [`MAX_REPLICATION_WAITS`] open replication waits.

@@ -63,7 +63,7 @@ impl Node {
                 self.acknowledge(source, to, datagram);
             }
         } else if self.authorize(source, Action::RequestBroadcasts) {
-            (self.channel).on_request(&mut self.effects, (to, source.sender.id), parts);
+            (self.channel).on_request(&self.env, &mut self.effects, (to, source.sender.id), parts);
         }
     }
 

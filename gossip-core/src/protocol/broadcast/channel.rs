@@ -16,6 +16,7 @@ use super::repair::{Repair, response};
 use super::sending::Sending;
 use super::stream::Stream;
 use super::streams::{DELIVERY_PAUSE, Streams, delivery_quota, live_sender};
+use super::uplink::Uplink;
 use crate::api::command::CommandError;
 use crate::base::codec;
 use crate::base::identity::NodeId;
@@ -25,7 +26,7 @@ use crate::base::time::Instant;
 use crate::context::{BroadcastItem, Effects, Env, Members, Receiver, Timer};
 use crate::model::member_log::broadcast::BroadcastNumber;
 use crate::model::member_log::log::Log;
-use crate::model::membership::segment::Segment;
+use crate::model::membership::segment::{Delegation, Segment};
 use crate::model::membership::{Audience, MemberState};
 use crate::protocol::dissemination::relay::{Payload, Relay};
 use crate::protocol::dissemination::trees::{bridge_delegations, remote_delegations};
@@ -51,6 +52,7 @@ pub(crate) struct Channel {
     /// the latest. Their own expiry times depend on two wall clocks, which may differ or be set.
     logged_expiries: BTreeMap<NodeId, Instant>,
     sending: Sending,
+    uplink: Uplink,
     repair: Repair,
     confirmation: Confirmation,
     relay: Relay<BroadcastItem>,
@@ -70,7 +72,7 @@ impl Channel {
     /// Sends a broadcast over the channel, under the next number of `numbering`.
     ///
     /// # Errors
-    /// [`CommandError`] if it is too large or exceeds the rate limit.
+    /// [`CommandError`] if it is too large, exceeds the rate limit or could not be delivered.
     pub(crate) fn send(
         &mut self,
         env: &Env,
@@ -82,7 +84,9 @@ impl Channel {
     ) -> Result<(), CommandError> {
         Broadcasts::check_size(env, name, payload)?;
         let content = encode_content(name.as_str(), payload.as_bytes());
+        self.uplink.check(env)?;
         self.sending.charge(env, &content)?;
+        self.uplink.on_send(env, self.streams.of_member(env.own_id));
         let id = numbering.take_number(env);
         self.retain_own(env, effects, id, &content);
         self.confirmation.on_sent(id.number);
@@ -174,8 +178,13 @@ impl Channel {
             BroadcastItem::send(effects, tree, [bridge], &due.items);
         }
         for tree in (0..env.config.push_trees).filter(|tree| *tree == 0 || !is_single_tree) {
-            let items = due.items.iter().cloned();
-            self.relay.add(env.now, tree, Segment::ALL, items);
+            let segment = Segment::ALL;
+            if let Some(to) = self.uplink.delegate(env, members, effects) {
+                BroadcastItem::send(effects, tree, [Delegation { to, segment }], &due.items);
+            } else {
+                let items = due.items.iter().cloned();
+                self.relay.add(env.now, tree, segment, items);
+            }
         }
         self.forward(env, members, effects, network.votes);
     }
@@ -229,7 +238,8 @@ impl Channel {
 impl Channel {
     /// Answers a request that the trust rule has allowed.
     pub(crate) fn on_request(
-        &self,
+        &mut self,
+        env: &Env,
         effects: &mut Effects,
         (to, requester): (Receiver, NodeId),
         parts: Parts<'_>,
@@ -237,8 +247,42 @@ impl Channel {
         if confirm(effects, &self.streams, (to, requester), parts) {
             return;
         }
-        let items = response(&self.streams, parts);
+        let own_position = { parts }.find_map(|part| match part {
+            Numbered::Want { origin, after, .. } if origin.id == env.own_id => Some(after),
+            _ => None,
+        });
+        let serves_own = own_position
+            .is_some_and(|position| self.uplink.admit_request(env, requester, position));
+        let admitted = parts.filter(|part| match part {
+            Numbered::Want { origin, .. } => serves_own || origin.id != env.own_id,
+            _ => true,
+        });
+        let items = response(&self.streams, admitted);
+        for item in items.iter() {
+            if let BroadcastItem::Event { origin, number, .. } = *item
+                && origin.id == env.own_id
+            {
+                self.uplink.on_repaired(env, requester, number);
+            }
+        }
         transmit(effects, to, BroadcastHead::Response, items);
+    }
+
+    /// Records the position in this node's stream that a member's advertisement shows, if any.
+    fn note_position(&mut self, env: &Env, source: NodeId, parts: Parts<'_>) {
+        let Some(own) = self.streams.of_member(env.own_id) else {
+            return;
+        };
+        let positions = parts.filter_map(|part| match part {
+            Numbered::Position { origin, number } | Numbered::Event { origin, number, .. } => {
+                let is_own = origin.id == env.own_id && origin.generation == own.incarnation_start;
+                is_own.then_some(number)
+            }
+            Numbered::Want { .. } | Numbered::End { .. } => None,
+        });
+        if let Some(position) = positions.max() {
+            self.uplink.on_report(env, own, source, position);
+        }
     }
 
     /// Handles any message but a request. `logged` is the state of the log path.
@@ -302,7 +346,8 @@ impl Channel {
         match head {
             BroadcastHead::Push(push) => self.relay(env, members, effects, votes, push, forwarded),
             BroadcastHead::Response => self.repair.on_response(env, source),
-            BroadcastHead::Advertisement | BroadcastHead::Request => {}
+            BroadcastHead::Advertisement => self.note_position(env, source, parts),
+            BroadcastHead::Request => {}
         }
         let mut quota = self.quota(env);
         for origin in senders {
@@ -489,6 +534,9 @@ impl Channel {
     ) {
         self.push(env, members, effects, network);
         let mut quota = delivery_quota(env);
+        if let Some(own) = self.streams.of_member(env.own_id) {
+            self.uplink.review(env, members, effects, own);
+        }
         if self.next_delivery.take_if(|at| *at <= env.now).is_some() {
             self.streams.deliver_all(env, effects, &mut quota);
         }
@@ -502,6 +550,7 @@ impl Channel {
     fn set_timer(&self, env: &Env, effects: &mut Effects) {
         let deadlines = [
             self.sending.deadline(),
+            self.uplink.deadline(),
             self.repair.deadline(env.now),
             self.next_delivery,
         ];

@@ -17,6 +17,7 @@
 //! | [`start`] | which broadcasts of a stream were sent since this process started |
 //! | [`streams`] | all streams, their shared memory budget, and delivery |
 //! | [`sending`] | this node's rate limit, pushes and marker |
+//! | [`uplink`] | fewer copies, and then refusals, when this node's broadcasts do not get through |
 //! | [`repair`] | requests for missing broadcasts, and advertisements of the latest |
 //! | [`ends`] | advertisements of where a stream ends, once its sender is gone |
 //! | [`hand_over`] | confirmations of this node's broadcasts, for a graceful leave |
@@ -34,6 +35,7 @@ mod sending;
 mod start;
 mod stream;
 mod streams;
+mod uplink;
 
 pub(crate) use channel::{Channel, Network};
 pub(crate) use output::write_broadcasts;

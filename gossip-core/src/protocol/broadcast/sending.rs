@@ -51,7 +51,8 @@ pub(super) struct DuePush {
     pub(super) is_in_series: bool,
 }
 
-fn bytes_per_second(env: &Env) -> usize {
+/// The rate limit (rule B14).
+pub(super) fn bytes_per_second(env: &Env) -> usize {
     buffer_bytes(env).div_euclid(BROADCAST_RATE_DIVISOR)
 }
 
