@@ -35,6 +35,8 @@ const CLOCK_RATE_DIVISOR: u32 = 1000;
 pub(super) struct Uptime {
     pub(super) now: Instant,
     pub(super) elapsed: Duration,
+    /// This node's `broadcast_ttl`, which senders usually share.
+    pub(super) usual_ttl: Duration,
 }
 
 impl Uptime {
@@ -42,6 +44,7 @@ impl Uptime {
         Self {
             now: env.now,
             elapsed: env.uptime(),
+            usual_ttl: env.config.broadcast_ttl,
         }
     }
 }
@@ -117,6 +120,10 @@ impl Start {
 
     /// Whether only its sender can tell if a broadcast was sent since the start.
     pub(super) fn doubts(&self, uptime: Uptime, number: u64, expires: Instant) -> bool {
+        // A late copy can overtake the marker that shows its sender's TTL.
+        if self.ttl.is_none() && (uptime.now + uptime.usual_ttl) - expires > uptime.elapsed {
+            return true;
+        }
         let age = self.age(uptime.now, expires);
         !self.is_vouched(number) && uptime.elapsed.saturating_sub(age) < DOUBT_WINDOW
     }

@@ -29,6 +29,7 @@ const fn long_running(now: Instant) -> Uptime {
     Uptime {
         now,
         elapsed: Duration::from_secs(3600),
+        usual_ttl: Duration::from_secs(10),
     }
 }
 
