@@ -103,6 +103,25 @@ impl Host {
         Ok(())
     }
 
+    /// Applies the map write that `build` derives from the node, if any. The node and its clocks do
+    /// not change in between.
+    ///
+    /// # Errors
+    /// As [`Handle::command`](crate::Handle::command).
+    pub fn write_with(
+        &self,
+        build: impl FnOnce(&Node) -> Option<Command>,
+    ) -> Result<(), CommandError> {
+        let mut state = self.lock();
+        if !state.is_running() {
+            return Err(CommandError::Stopped);
+        }
+        let now = state.now();
+        state.update_wall_clock(now);
+        state.node.set_time(now);
+        build(&state.node).map_or(Ok(()), |command| state.command_at(now, command))
+    }
+
     /// Deletes a map key, and returns whether the node held a value for it.
     ///
     /// # Errors

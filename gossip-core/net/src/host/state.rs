@@ -272,6 +272,15 @@ impl State {
         }
         let now = self.now();
         self.update_wall_clock(now);
+        self.command_at(now, command)
+    }
+
+    /// Applies a command to a running node whose wall clock is up to date.
+    pub(crate) fn command_at(
+        &mut self,
+        now: Instant,
+        command: Command,
+    ) -> Result<(), CommandError> {
         let effect = Effect::of(&command);
         self.has_late_seeds |= effect == Effect::Seeds;
         self.node.handle_command(now, command)?;

@@ -26,7 +26,7 @@ use crate::output::report::print_diagnostic;
 /// The minimum time between two progress reports.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A write takes a TTL, so an imported expiry time moves by the time that the write waits.
+/// The imports of earlier releases have moved an expiry time by the time that the write waited.
 const EXPIRY_TOLERANCE_MS: u64 = 1000;
 
 /// Counter subtotals up to this size can be adjusted by a difference without saturating.
@@ -199,10 +199,10 @@ impl Control {
         let (mut forecast, mut result) = (CapacityForecast::default(), Ok(()));
         let writes = plan
             .records_to_write()
-            .filter_map(|record| self.command_for(&record));
+            .filter_map(|record| self.handle.read(|node| command_for(node, &record)));
         let siblings = plan
             .siblings_to_write()
-            .filter_map(|record| self.sibling_command(record));
+            .filter_map(|record| self.handle.read(|node| sibling_command(node, record)));
         for command in writes.chain(siblings) {
             let check = |node: &Node| node.check_map_capacity(&mut forecast, &command);
             // The last error has the size that the whole import needs.
@@ -249,8 +249,9 @@ impl Control {
         }
         for record in plan.siblings_to_write() {
             let line = record.line;
-            if let Some(command) = self.sibling_command(record) {
-                on_written(line, self.handle.command(command))?;
+            if !record.expiry.has_passed(self.ttl_start_ms()) {
+                let host = self.handle.host();
+                on_written(line, host.write_with(|node| sibling_command(node, record)))?;
             }
         }
         self.flush_within(BULK_FLUSH_TIMEOUT)?;
@@ -267,14 +268,16 @@ impl Control {
             self.handle
                 .command(Command::ImportReceipts { key, receipts })?;
         }
-        let Some(command) = self.command_for(&record) else {
-            return Ok(());
-        };
+        let mut is_put = false;
+        self.handle.host().write_with(|node| {
+            let command = command_for(node, &record);
+            is_put = matches!(command, Some(Command::Put { .. }));
+            command
+        })?;
         // Releases without receipts wrote `counter` with an expiry for a start value with a TTL.
         let is_counter =
             record.counter.is_some() && (has_receipts || record.expiry == Expiry::Never);
-        let is_total = is_counter && matches!(command, Command::Put { .. });
-        self.handle.command(command)?;
+        let is_total = is_counter && is_put;
         if !is_total || record.expiry.has_passed(self.ttl_start_ms()) {
             return Ok(());
         }
@@ -286,38 +289,38 @@ impl Control {
     fn ttl_start_ms(&self) -> u64 {
         self.handle.read(Node::ttl_start).as_millis()
     }
+}
 
-    /// The command that adds a record to the values of its key, or `None` if it has expired.
-    fn sibling_command(&self, record: Record) -> Option<Command> {
-        let now = self.ttl_start_ms();
-        (!record.expiry.has_passed(now)).then(|| Command::ImportSibling {
-            key: record.key,
-            value: record.value,
+/// The command that adds a record to the values of its key, or `None` if it has expired.
+fn sibling_command(node: &Node, record: Record) -> Option<Command> {
+    let now = node.ttl_start().as_millis();
+    (!record.expiry.has_passed(now)).then(|| Command::ImportSibling {
+        key: record.key,
+        value: record.value,
+        policy: record.policy,
+        lifetime: record.expiry.remaining_at(now),
+    })
+}
+
+/// The command that writes a record, or `None` if the record has expired.
+fn command_for(node: &Node, record: &Record) -> Option<Command> {
+    let lifetime = record.expiry.remaining_at(node.ttl_start().as_millis());
+    if lifetime.is_some_and(|ttl| ttl.is_zero()) {
+        return None;
+    }
+    // Unlike overwriting the total, adding the difference commutes with concurrent additions.
+    let total = record.counter.filter(|_| lifetime.is_none());
+    let by = total.and_then(|total| difference(node, record, total));
+    let key = record.key.clone();
+    Some(match by {
+        Some(by) => Command::Add { key, by },
+        None => Command::Put {
+            key,
+            value: record.value.clone(),
             policy: record.policy,
-            lifetime: record.expiry.remaining_at(now),
-        })
-    }
-
-    /// The command that writes a record, or `None` if the record has expired.
-    fn command_for(&self, record: &Record) -> Option<Command> {
-        let lifetime = record.expiry.remaining_at(self.ttl_start_ms());
-        if lifetime.is_some_and(|ttl| ttl.is_zero()) {
-            return None;
-        }
-        // Unlike overwriting the total, adding the difference commutes with concurrent additions.
-        let total = record.counter.filter(|_| lifetime.is_none());
-        let by = total.and_then(|total| self.handle.read(|node| difference(node, record, total)));
-        let key = record.key.clone();
-        Some(match by {
-            Some(by) => Command::Add { key, by },
-            None => Command::Put {
-                key,
-                value: record.value.clone(),
-                policy: record.policy,
-                lifetime,
-            },
-        })
-    }
+            lifetime,
+        },
+    })
 }
 
 /// The error of a write that has failed after the import was checked.
