@@ -72,7 +72,7 @@ fn a_node_works_while_its_log_is_blocked_and_reports_the_dropped_records() {
     let (sender, gaps) = mpsc::channel();
     tracing::subscriber::set_global_default(Blocking(sender)).unwrap();
     let folder = tempfile::tempdir().unwrap();
-    let store = Store::open(&folder.path().join("node.redb"), Duration::ZERO).unwrap();
+    let store = Store::open(folder.path().join("node.redb"), Duration::ZERO).unwrap();
     let (node, _) = restore(config("service"), store).unwrap();
     let mut joining = config("peer");
     joining.node.seeds = vec![node.local_addr()];

@@ -41,7 +41,7 @@ impl Pair {
                 sender.begin_turn();
                 sender.poll_transmit(&mut datagrams);
                 sender.end_turn();
-                let source = sender.host.local_addr();
+                let source = sender.host.identity.local;
                 let mut receiver = self.drivers[to].host.lock();
                 let now = receiver.now();
                 for (_, datagram) in datagrams.iter() {
