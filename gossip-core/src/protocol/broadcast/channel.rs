@@ -408,7 +408,7 @@ impl Channel {
             // broadcasts seem younger, and so loses none.
             let successors_ttl = Duration::from_millis(marker.ttl_millis.into());
             let ttl = end.left.saturating_add(end.idle).min(successors_ttl);
-            stream.start.ttl.get_or_insert(ttl);
+            stream.start.on_estimated_ttl(ttl);
             if predates_start && (is_unknown || stream.has_backlog()) {
                 stream.mark_backlog(end.last);
             }

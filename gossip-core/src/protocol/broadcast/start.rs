@@ -61,8 +61,10 @@ enum Inquiry {
 /// Where this process's start lies in one stream. See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct Start {
-    /// The sender's `broadcast_ttl`, once it is known.
-    pub(super) ttl: Option<Duration>,
+    /// The `broadcast_ttl` in the sender's marker.
+    pub(super) stated_ttl: Option<Duration>,
+    /// The best lower bound of that TTL in the ends that peers have advertised.
+    estimated_ttl: Option<Duration>,
     /// The first number that is heard.
     heard_from: Option<u64>,
     /// The lowest number whose copy from the sender did not predate the start.
@@ -73,6 +75,16 @@ pub(super) struct Start {
 }
 
 impl Start {
+    /// The sender's `broadcast_ttl`, as far as it is known.
+    pub(super) fn ttl(&self) -> Option<Duration> {
+        self.stated_ttl.or(self.estimated_ttl)
+    }
+
+    /// Records a lower bound of the TTL. A peer that knows little reports one that is far too low.
+    pub(super) fn on_estimated_ttl(&mut self, ttl: Duration) {
+        self.estimated_ttl = Some(self.estimated_ttl.unwrap_or_default().max(ttl));
+    }
+
     /// Whether all broadcasts from this number on are heard.
     pub(super) fn hears(&self, number: u64) -> bool {
         self.heard_from.is_some_and(|first| first <= number)
@@ -103,7 +115,7 @@ impl Start {
 
     /// The minimum age of a broadcast. Zero if its sender's TTL is unknown.
     fn age(&self, now: Instant, expires: Instant) -> Duration {
-        (self.ttl).map_or(Duration::ZERO, |ttl| (now + ttl) - expires)
+        (self.ttl()).map_or(Duration::ZERO, |ttl| (now + ttl) - expires)
     }
 
     /// Whether a broadcast was certainly sent before the start.
@@ -121,7 +133,7 @@ impl Start {
     /// Whether only its sender can tell if a broadcast was sent since the start.
     pub(super) fn doubts(&self, uptime: Uptime, number: u64, expires: Instant) -> bool {
         // A late copy can overtake the marker that shows its sender's TTL.
-        if self.ttl.is_none() && (uptime.now + uptime.usual_ttl) - expires > uptime.elapsed {
+        if self.ttl().is_none() && (uptime.now + uptime.usual_ttl) - expires > uptime.elapsed {
             return true;
         }
         let age = self.age(uptime.now, expires);

@@ -196,7 +196,7 @@ impl Stream {
     pub(super) fn known_end(&self, now: Instant) -> StreamEnd {
         let (last, (idle, at)) = (self.last(), self.idle);
         // A newcomer derives the TTL from the two times, so a late repair must not count as sending.
-        let idle = match self.start.ttl {
+        let idle = match self.start.ttl() {
             Some(ttl) => (now + ttl) - self.last_expires,
             None => idle.saturating_add(now - at),
         };

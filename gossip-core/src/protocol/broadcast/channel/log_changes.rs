@@ -78,7 +78,7 @@ impl Channel {
         let is_new = self.streams.change(origin, |stream| {
             stream.start.on_logged_before(logged_before);
             if has_marker {
-                stream.start.ttl = Some(Duration::from_millis(marker.ttl_millis.into()));
+                stream.start.stated_ttl = Some(Duration::from_millis(marker.ttl_millis.into()));
             } else if logged_before > stream.position() {
                 // Without the sender's TTL, its copies would not show their age.
                 stream.start.give_up_inquiry();
