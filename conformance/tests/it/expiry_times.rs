@@ -383,10 +383,10 @@ fn two_nodes_agree_on_a_ttl_although_only_one_has_known_a_majority() {
         cluster.pass(2 * MINUTE);
         put_for(&mut cluster, 2, "lease", 10 * SECOND);
         let reads = |it: &Cluster| [1, 2].map(|at| it.node(at).get(&key("lease")).is_some());
-        // It begins by the later clock, and ends by the earlier one.
-        cluster.pass(34_900 * MILLI);
+        cluster.pass(9900 * MILLI);
         assert_eq!(reads(&cluster), [true; 2], "{restarted}");
-        cluster.pass(200 * MILLI);
+        // It begins by the later clock, so each node ends it in a round (rule M4a).
+        cluster.pass(2200 * MILLI);
         assert_eq!(reads(&cluster), [false; 2], "{restarted}");
     }
 }

@@ -489,6 +489,12 @@ fn events_are_diverted_only_while_a_consumer_exists() {
     assert!(!host.read(Node::is_diverting));
 }
 
+/// Polls the events once, which makes them a consumer.
+fn once_read(mut events: EventStream) -> EventStream {
+    let _ = events.poll_next(&Context::from_waker(Waker::noop()));
+    events
+}
+
 fn send_to_self(host: &Owner, topic: &str) -> bool {
     handle(host)
         .send(host.read(Node::id), topic, Vec::new())
@@ -499,7 +505,7 @@ fn send_to_self(host: &Owner, topic: &str) -> bool {
 fn the_unread_messages_of_dropped_receivers_are_bounded() {
     for keeps_events in [true, false] {
         let (host, events, _driver) = joining(None);
-        let _events = keeps_events.then_some(events);
+        let _events = keeps_events.then_some(once_read(events));
         let topics = ["reply/0", "reply/1", "reply/2", "reply/3"];
         for topic in topics {
             let _receiver = handle(&host).messages(topic).unwrap();
@@ -523,6 +529,8 @@ fn the_unread_messages_of_dropped_receivers_are_bounded() {
 #[test]
 fn without_events_only_topics_with_a_receiver_are_accepted() {
     let (host, events, _driver) = joining(None);
+    assert!(!send_to_self(&host, "job"));
+    let events = once_read(events);
     assert!(send_to_self(&host, "job"));
     drop(events);
     assert!(!send_to_self(&host, "job"));

@@ -67,6 +67,8 @@ fn is_refused(answers: &mut Answers) -> bool {
 #[test]
 fn a_query_is_refused_only_while_its_topic_has_no_consumer() {
     let (mut pair, events) = Pair::new();
+    assert!(is_refused(&mut pair.ask("new")));
+    let events = once_read(events);
     assert!(pair.ask("new").poll_with(Waker::noop()).is_pending());
     drop(events);
     let _others = (
