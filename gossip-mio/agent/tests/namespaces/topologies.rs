@@ -56,7 +56,7 @@ pub(crate) fn exercise(mode: Mode, peers: &Host, host: &Host, flags: [&str; 3]) 
     until("b's write arrives", || a.succeeds("get from"));
     for agent in [&a, &b] {
         until("both peers answer", || {
-            agent.succeeds("query role --need 2")
+            agent.succeeds("query gossip/ping --need 2")
         });
     }
 

@@ -170,7 +170,7 @@ pub(crate) fn forty_agents() {
     }
     // A query addresses more peers at once than the limit allows.
     until("all members answer", || {
-        agents[20].succeeds("query role --need 39")
+        agents[20].succeeds("query gossip/ping --need 39")
     });
     let target = agents[0].rounds() + 10;
     until("rounds pass", || {
@@ -201,7 +201,7 @@ pub(crate) fn rolling_change() {
             assert_replicates(&agents[n], &agents, &format!("key{step}{n}"));
             // A query needs a direct path to each peer, whereas a write can be relayed.
             until("both peers answer", || {
-                agents[n].succeeds("query role --need 2")
+                agents[n].succeeds("query gossip/ping --need 2")
             });
         }
     }
