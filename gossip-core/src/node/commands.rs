@@ -38,6 +38,9 @@ impl Node {
         match (self.local.standing(), &command) {
             (Standing::Leaving | Standing::Left, Command::Leave) => return Ok(()),
             (Standing::Leaving, Command::Answer { .. }) => {}
+            // The names of its seeds may resolve only now, and it has to hand its data to them.
+            (Standing::Leaving, Command::SetSeeds { .. })
+                if self.local.departure().is_some_and(|it| !it.knows_cluster) => {}
             _ if self.local.accepts_commands() => {}
             _ => return Err(CommandError::Left),
         }

@@ -56,12 +56,12 @@ impl Node {
     /// Replaces the seeds with the addresses of a list, like [`Command::SetSeeds`]. Use it when
     /// seeds have names: the addresses alone do not show whether all names have resolved, which [`readiness`](Self::readiness) depends on.
     ///
-    /// A node that is leaving or has left ignores the list.
+    /// A node that is leaving a cluster that it has found, or has left, ignores the list.
     pub fn handle_seeds(&mut self, now: Instant, list: &SeedList) {
         self.record_seed_names(list);
         self.absent_seeds.on_seeds(list);
         let seeds = list.addresses();
-        // Refused only by a node that is leaving, which needs no seeds.
+        // Refused only by a node that needs no seeds any more.
         let _ = self.handle_command(now, Command::SetSeeds { seeds });
     }
 

@@ -160,9 +160,12 @@ fn a_node_that_is_dropped_before_it_has_joined_loses_no_write() {
     let mut config = Config::new("member", "127.0.0.1:0".parse().unwrap());
     config.node.cluster = format!("hasty job of {}", std::process::id());
     let (member, _events) = gossip_mio::spawn(config.clone()).unwrap();
-    config.node.seeds = vec![member.local_addr()];
-    for job in ["a", "b", "c", "d", "e"] {
+    let port = member.local_addr().port();
+    for job in ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"] {
         config.name = job.into();
+        // A name is looked up only after the leave has begun.
+        let host = if job < "f" { "127.0.0.1" } else { "localhost" };
+        config.seeds = vec![format!("{host}:{port}")];
         let (node, events) = gossip_mio::spawn(config.clone()).unwrap();
         node.map().put(job, "done").unwrap();
         drop((node, events));

@@ -62,7 +62,7 @@ pub(crate) struct Departure {
     pub(crate) stage: LeaveStage,
     pub(super) began: Instant,
     /// Whether the node had joined its cluster, or was entitled to start one.
-    pub(super) knows_cluster: bool,
+    pub(crate) knows_cluster: bool,
     /// Until when a node that was still joining waits for its seeds.
     pub(super) joins_until: Instant,
     /// Whether an answer was still unsent when the node declared `Leaving`.
