@@ -27,6 +27,7 @@ pub(crate) mod state;
 pub(crate) mod state_watchers;
 #[cfg(feature = "store")]
 mod store;
+pub(crate) mod threads;
 pub(crate) mod time_slice;
 pub(crate) mod turn;
 pub(crate) mod waiters;

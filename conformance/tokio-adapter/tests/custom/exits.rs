@@ -3,6 +3,7 @@
 //! Each test runs itself again as the program, beside a member that stays.
 
 use std::process::{self, Command};
+use std::sync::mpsc;
 use std::time::Duration;
 use std::{env, mem, thread};
 
@@ -114,6 +115,51 @@ fn a_runtime_that_ends_in_the_background_loses_no_write() {
             assert_eq!(code, 0);
             assert_has_left(member);
         },
+    );
+}
+
+#[test]
+fn the_other_threads_of_a_program_do_not_see_its_exit() {
+    run(
+        |node, runtime| {
+            let writer = node.clone();
+            thread::spawn(move || {
+                while writer.map().put("progress", "busy").is_ok() {
+                    thread::yield_now();
+                }
+                process::abort()
+            });
+            thread::spawn(move || {
+                let _ = block_on(node.join());
+                process::abort()
+            });
+            mem::forget(runtime);
+        },
+        |member, code| {
+            assert_eq!(code, 0);
+            assert_has_left(member);
+        },
+    );
+}
+
+#[test]
+fn a_node_that_is_stuck_does_not_keep_another_from_leaving() {
+    if env::var(PROGRAM).is_ok() {
+        let stuck = gossip_mio::spawn(config("stuck", "other")).unwrap().0;
+        let (sender, is_locked) = mpsc::channel();
+        thread::spawn(move || {
+            stuck.read(|_| {
+                while sender.send(()).is_ok() {
+                    thread::park();
+                }
+            });
+        });
+        is_locked.recv().unwrap();
+        mem::forget(is_locked);
+    }
+    run(
+        |node, runtime| mem::forget((node, runtime)),
+        |member, _| assert_has_left(member),
     );
 }
 

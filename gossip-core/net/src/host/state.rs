@@ -27,6 +27,7 @@ use super::requests::offers::Offers;
 use super::requests::router::Router;
 use super::requests::table::Requests;
 use super::state_watchers::StateWatchers;
+use super::threads;
 use super::waiters::{Interest, Released, WaiterId, Waiters};
 use crate::api::clock::Clock;
 use crate::api::durations::Durations;
@@ -415,8 +416,15 @@ pub(crate) struct Guard<'a> {
 
 impl<'a> Guard<'a> {
     fn new(state: &'a PriorityLock<State>, caller: Caller) -> Self {
+        let mut locked = state.lock(caller);
+        // This follows the lock, because the exit may have begun while the thread waited for it.
+        if caller == Caller::Handle && threads::is_held() {
+            drop(locked);
+            threads::await_exit();
+            locked = state.lock(caller);
+        }
         Self {
-            state: state.lock(caller),
+            state: locked,
             released: Released::default(),
             was_panicking: thread::panicking(),
         }

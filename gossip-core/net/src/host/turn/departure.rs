@@ -9,12 +9,13 @@ use gossip_core::hosting::Patience;
 
 use super::driver::Next;
 use super::exit::leave_at_exit;
-use super::last_turns::{Departure, LastTurns, Pumping, depart};
+use super::last_turns::{Departure, LastTurns, depart};
 use super::pump::Pump;
 use super::slot::Slot;
 use crate::host::owner::DROP_TIMEOUT;
 use crate::host::park::block_on;
 use crate::host::state::Host;
+use crate::host::threads::Pumping;
 
 /// Whether a node's clock advances while a thread blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

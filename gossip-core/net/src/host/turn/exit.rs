@@ -3,15 +3,16 @@
 //! The C library calls the hook when `main` returns, and from `process::exit` on any thread. A guard
 //! in thread-local storage would cover only the exits of one thread.
 
-use std::sync::mpsc::{self, Sender};
+use std::sync::mpsc;
 use std::sync::{Arc, Once};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::last_turns::{Departure, LastTurns, leave_together};
 use super::slot::Slot;
 use crate::host::owner::{DROP_TIMEOUT, FLUSH_TIMEOUT};
 use crate::host::park::block_on;
+use crate::host::threads::{Pumping, hold_others_during};
 use crate::logging;
 
 /// How long the exit waits for the stores to close. A disk that hangs must not keep the process.
@@ -30,39 +31,52 @@ extern "C" fn on_exit() {
     // This thread will never release a lock that it holds.
     slots.retain(|it| !it.host.is_locked_by_this_thread());
     if !slots.is_empty() {
-        // This thread has lost its local storage, which wakers and transports may need. Another
-        // thread also lets it give up on a node that is stuck.
-        let (sender, progress) = mpsc::channel();
-        let thread = thread::Builder::new().name("gossip-exit".to_owned());
-        let spawned = thread.spawn(move || end_nodes(slots, &sender));
-        let leave_timeout = DROP_TIMEOUT.saturating_add(FLUSH_TIMEOUT);
-        if spawned.is_ok() && progress.recv_timeout(leave_timeout).is_ok() {
-            // It returns when the thread drops the sender.
-            let _ = progress.recv_timeout(CLOSE_TIMEOUT);
-        }
+        hold_others_during(|| end_nodes(slots));
     }
     logging::flush(FLUSH_TIMEOUT);
 }
 
-/// Makes the nodes leave, sends `has_left`, and closes their stores.
-fn end_nodes(mut slots: Vec<Arc<Slot>>, has_left: &Sender<()>) {
-    // A node that was shut down has crashed, and nothing waits for it.
-    slots.retain(|slot| {
-        let state = slot.host.lock();
-        state.is_running() || state.patience.is_some()
-    });
+/// Ends each node on a thread of its own, so that one that is stuck delays no other. The exiting
+/// thread has also lost its local storage, which wakers and transports may need.
+fn end_nodes(slots: Vec<Arc<Slot>>) {
+    let began = Instant::now();
     let mut nodes = Vec::new();
-    for mut pump in slots.iter().filter_map(|slot| slot.take()) {
-        // The handles that remain get a clean end.
-        pump.driver.host.lock().has_owner = false;
-        pump.transport.detach_from_reactor();
-        nodes.push(Departure::new(pump, LastTurns::AwaitConfirmation));
+    for slot in slots {
+        let (sender, progress) = mpsc::channel();
+        let thread = thread::Builder::new().name("gossip-exit".to_owned());
+        // Without a thread, the sender is dropped and the node crashes.
+        let _ = thread.spawn(move || end_node(&slot, || _ = sender.send(())));
+        nodes.push(progress);
     }
-    leave_together(&mut nodes);
-    let _ = has_left.send(());
-    nodes.into_iter().for_each(Departure::finish);
-    // Other threads have taken the remaining pumps, as when a runtime ends in the background.
-    for slot in &slots {
+    let leave_timeout = DROP_TIMEOUT.saturating_add(FLUSH_TIMEOUT);
+    let time_left = |timeout: Duration| timeout.saturating_sub(began.elapsed());
+    nodes.retain(|progress| progress.recv_timeout(time_left(leave_timeout)).is_ok());
+    for progress in nodes {
+        // It returns when the thread drops the sender.
+        let _ = progress.recv_timeout(time_left(CLOSE_TIMEOUT));
+    }
+}
+
+/// Makes a node leave, calls `on_left`, and closes its store.
+fn end_node(slot: &Slot, on_left: impl Fn()) {
+    let _pumping = Pumping::begin();
+    let mut state = slot.host.lock();
+    // A node that was shut down has crashed, and nothing waits for it.
+    if !state.is_running() && state.patience.is_none() {
+        return;
+    }
+    // The handles that remain get a clean end.
+    state.has_owner = false;
+    drop(state);
+    let Some(mut pump) = slot.take() else {
+        // Another thread has taken the pump, as when a runtime ends in the background.
+        on_left();
         let _ = block_on(CLOSE_TIMEOUT, slot.host.ended());
-    }
+        return;
+    };
+    pump.transport.detach_from_reactor();
+    let mut node = Departure::new(pump, LastTurns::AwaitConfirmation);
+    leave_together(std::slice::from_mut(&mut node));
+    on_left();
+    node.finish();
 }

@@ -3,7 +3,6 @@
 //! The process may exit right afterwards, and the runtime may be gone already. So the calling thread
 //! runs the turns, and polls the transports instead of waiting for a waker.
 
-use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
@@ -15,33 +14,10 @@ use super::driver::Next;
 use super::pump::Pump;
 use crate::host::owner::{DROP_TIMEOUT, FLUSH_TIMEOUT, HAND_OVER_TIMEOUT};
 use crate::host::state::State;
+use crate::host::threads::Pumping;
 
 /// The pause between two turns that found no work.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-
-std::thread_local! {
-    static IS_PUMPING: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Marks this thread as inside a pump, where a waker or a transport may drop a handle. Holds the
-/// previous mark.
-pub(super) struct Pumping(bool);
-
-impl Pumping {
-    pub(super) fn begin() -> Self {
-        Self(IS_PUMPING.replace(true))
-    }
-
-    pub(super) fn is_active() -> bool {
-        IS_PUMPING.get()
-    }
-}
-
-impl Drop for Pumping {
-    fn drop(&mut self) {
-        IS_PUMPING.set(self.0);
-    }
-}
 
 /// What the last turns of a node do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
