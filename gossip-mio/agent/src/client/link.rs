@@ -3,7 +3,8 @@
 //! `GET` requests for JSON share a connection. Any other request opens its own, because it could not
 //! be repeated safely if the agent had just closed an idle connection.
 //!
-//! A request that the agent refuses because it has not synced is repeated until the timeout.
+//! A request that the agent refuses because it has not synced is repeated until the timeout. So is
+//! a download that it refuses because it is busy.
 
 use std::fmt::{self, Display, Formatter};
 use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
@@ -28,8 +29,8 @@ use crate::server::socket;
 /// The minimum timeout of a bulk write. The agent waits up to a minute for its disk.
 const MIN_BULK_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// The pause before a request is repeated for an agent that has not synced.
-const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The pause before a request is repeated for an agent that is busy or has not synced.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The control socket of a running agent, and the request timeout.
 #[derive(Clone)]
@@ -133,7 +134,7 @@ impl Link {
             if !matches!(result, Err(Failure::Unmet(_))) || remaining.is_zero() {
                 return result;
             }
-            thread::sleep(remaining.min(SYNC_POLL_INTERVAL));
+            thread::sleep(remaining.min(RETRY_INTERVAL));
         }
     }
 
@@ -238,7 +239,8 @@ impl Link {
 
     /// Sends a `GET` request and returns the body as a stream.
     pub(crate) fn download(&self, target: &str) -> Result<Stream, Failure> {
-        self.ask("GET", target, &[])
+        let (_, stream) = self.download_with_length(target)?;
+        Ok(stream)
     }
 
     /// Like [`download`](Self::download), with the length of the body if the agent states it.
@@ -246,7 +248,21 @@ impl Link {
         &self,
         target: &str,
     ) -> Result<(Option<usize>, Stream), Failure> {
-        self.once_synced(target, |target| self.request(whole("GET", target, &[])))
+        let begun = Instant::now();
+        self.once_synced(target, |target| {
+            loop {
+                let response = self.send(whole("GET", target, &[]));
+                let is_unavailable = matches!(response, Ok((503, ..)));
+                let result = self.successful(response);
+                // An agent that has not synced has the same status, but another failure.
+                let is_busy = is_unavailable && matches!(result, Err(Failure::Runtime(_)));
+                let remaining = self.timeout.saturating_sub(begun.elapsed());
+                if !is_busy || remaining.is_zero() {
+                    return result;
+                }
+                thread::sleep(remaining.min(RETRY_INTERVAL));
+            }
+        })
     }
 
     /// Sends a `POST` request whose body is not held in memory.
@@ -309,8 +325,14 @@ impl Link {
         &self,
         write: impl FnOnce(&mut ControlStream) -> io::Result<()>,
     ) -> Result<(Option<usize>, Stream), Failure> {
-        let sent = self.send(write);
-        let (status, length, mut stream) = sent.map_err(|e| self.broken(&e))?;
+        self.successful(self.send(write))
+    }
+
+    fn successful(
+        &self,
+        response: io::Result<(u16, Option<usize>, Stream)>,
+    ) -> Result<(Option<usize>, Stream), Failure> {
+        let (status, length, mut stream) = response.map_err(|e| self.broken(&e))?;
         if status == 200 {
             return Ok((length, stream));
         }
@@ -339,10 +361,12 @@ impl Link {
 
     /// The failure of a long response that has ended early. `what` is its name, such as `export`.
     pub(crate) fn incomplete(&self, what: &str, error: &io::Error) -> Failure {
-        let cause = match !message::is_timeout(error) && self.is_alive() {
-            true => "the agent has given it up: check the agent's log, and retry".to_owned(),
-            false => self.broken(error).to_string(),
-        };
+        if !message::is_timeout(error) && self.is_alive() {
+            return Failure::Runtime(format!(
+                "the {what} is incomplete, because the agent has given it up: check the agent's log, and retry"
+            ));
+        }
+        let cause = self.broken(error);
         Failure::NoAgent(format!("the {what} is incomplete, because {cause}"))
     }
 

@@ -1,14 +1,11 @@
 //! Prints listings of any length in bounded memory.
 
 use std::env;
-use std::io::{self, BufRead, BufWriter, StdoutLock, Write};
+use std::io::{self, BufRead};
 
-use super::spool::Spool;
+use super::spool::{MAX_HELD_BYTES, Spool, SpooledOutput};
 use crate::output::printable::{escaped, width};
 use crate::output::table::{self, Cell};
-
-/// The size of the rows that a listing holds in memory.
-const MAX_HELD_ROW_BYTES: usize = 1 << 20;
 
 /// A table with the layout of [`table::lines`]. The last row can still fill or widen a column, so
 /// all rows are spooled before the first is printed.
@@ -26,7 +23,7 @@ impl<'a, const N: usize> LongTable<'a, N> {
             titles,
             // The first column is never omitted.
             widths: std::array::from_fn(|at| (at == 0).then_some(0)),
-            rows: Spool::new(env::temp_dir(), MAX_HELD_ROW_BYTES),
+            rows: Spool::new(env::temp_dir(), MAX_HELD_BYTES),
         }
     }
 
@@ -61,31 +58,33 @@ impl<'a, const N: usize> LongTable<'a, N> {
     }
 }
 
-/// One JSON array on standard output, printed a page at a time.
+/// One JSON array on standard output, built a page at a time.
 pub(super) struct LongArray {
-    out: BufWriter<StdoutLock<'static>>,
+    out: SpooledOutput,
     is_open: bool,
 }
 
 impl LongArray {
     pub(super) fn new() -> Self {
         Self {
-            out: BufWriter::new(io::stdout().lock()),
+            out: SpooledOutput::new(),
             is_open: false,
         }
     }
 
     /// Appends the objects of a JSON array that is not empty.
     pub(super) fn extend(&mut self, page: &str) -> io::Result<()> {
-        let separator = if self.is_open { ',' } else { '[' };
+        let separator = if self.is_open { b"," } else { b"[" };
         self.is_open = true;
         let objects = escaped(page.trim_matches(['[', ']']));
-        write!(self.out, "{separator}{objects}")
+        self.out.push(separator)?;
+        self.out.push(objects.as_bytes())
     }
 
     pub(super) fn finish(mut self) -> io::Result<()> {
-        writeln!(self.out, "{}", if self.is_open { "]" } else { "[]" })?;
-        self.out.flush()
+        let end = if self.is_open { "]\n" } else { "[]\n" };
+        self.out.push(end.as_bytes())?;
+        self.out.print()
     }
 }
 

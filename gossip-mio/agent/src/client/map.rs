@@ -52,8 +52,8 @@ pub(crate) struct Get {
 ///
 /// The list is the agent's map at one instant. A key with siblings shows its newest value and their
 /// number. Values over 1024 bytes are shortened and shown with their size. --json has them in full.
-/// A table over 1 MiB is buffered in a private temporary file, or in memory if that cannot be
-/// written.
+/// A list over 1 MiB is buffered in a private temporary file. If that cannot be written, a table is
+/// buffered in memory.
 #[derive(Args, Debug)]
 pub(crate) struct Ls {
     /// Only keys with this prefix

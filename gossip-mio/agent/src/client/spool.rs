@@ -1,8 +1,14 @@
-//! A buffer that overflows into a temporary file.
+//! Buffers that overflow into a temporary file.
 
+use std::env;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Cursor, Read, Seek, Write};
+use std::io::{self, BufRead, BufReader, Cursor, Read, Seek, StdoutLock, Write};
 use std::path::PathBuf;
+
+use crate::platform::system;
+
+/// The bytes that a command holds in memory before it uses a temporary file.
+pub(super) const MAX_HELD_BYTES: usize = 1 << 20;
 
 /// Bytes that are written and then read once. If the directory is missing, read-only or full, they
 /// stay in memory.
@@ -55,6 +61,47 @@ impl Spool {
         self.length += u64::try_from(self.held.len()).ok()?;
         self.held.clear();
         Some(())
+    }
+}
+
+/// Standard output for a long response, which is printed once all of it has arrived.
+///
+/// A slow reader, such as a pager, would otherwise occupy one of the agent's export slots, and make
+/// it keep the earlier value of every key that changes.
+pub(super) struct SpooledOutput {
+    out: StdoutLock<'static>,
+    /// `None` if the bytes are printed as they arrive.
+    spool: Option<Spool>,
+}
+
+impl SpooledOutput {
+    pub(super) fn new() -> Self {
+        // A file has no reader to wait for.
+        let needs_spool = !system::is_stdout_a_file();
+        Self {
+            out: io::stdout().lock(),
+            spool: needs_spool.then(|| Spool::new(env::temp_dir(), MAX_HELD_BYTES)),
+        }
+    }
+
+    pub(super) fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let Some(spool) = &mut self.spool else {
+            return self.out.write_all(bytes);
+        };
+        spool.push(bytes);
+        // Without a temporary file, only the pace of the reader keeps memory bounded.
+        if spool.directory.is_none() {
+            self.print()?;
+        }
+        Ok(())
+    }
+
+    /// Prints what has been pushed. Later bytes are printed as they arrive.
+    pub(super) fn print(&mut self) -> io::Result<()> {
+        if let Some(spool) = self.spool.take() {
+            io::copy(&mut spool.into_reader()?, &mut self.out)?;
+        }
+        self.out.flush()
     }
 }
 

@@ -9,6 +9,7 @@ use super::input;
 use super::link::{Link, Received, Stream, encoded, next_as, refused};
 use super::options::{AgentSelector, ClientOptions, SyncOptions};
 use super::progress::Progress;
+use super::spool::SpooledOutput;
 use crate::api::cluster::Status;
 use crate::api::data::{ImportLine, ImportProgress, ImportResult};
 use crate::base::bulk_json;
@@ -25,7 +26,8 @@ use crate::output::report::print_diagnostic;
 /// follow on lines of their own. The export is the agent's map at one instant, so it has all of a
 /// batch or none. If the agent stops answering, the export fails. It also fails if the agent has
 /// not synced the map, or if none of its seeds answers. An export that has failed or was cut is
-/// refused by gossip import.
+/// refused by gossip import. For a pipe or a terminal, an export over 1 MiB is buffered in a private
+/// temporary file, if one can be written.
 #[derive(Args, Debug)]
 pub(crate) struct Export {
     /// Only keys with this prefix
@@ -69,16 +71,18 @@ pub(crate) struct Import {
 
 impl Export {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let mut out = io::stdout().lock();
+        let mut out = SpooledOutput::new();
         let copied = self.copy(&mut out);
-        if copied.is_err() && !out.is_terminal() {
+        let printed = out.print().map_err(Failure::from);
+        let result = copied.and(printed);
+        if result.is_err() && !io::stdout().is_terminal() {
             // The next command of a pipeline does not see the exit code.
-            let _ = writeln!(out, "{INCOMPLETE_MARKER}");
+            let _ = writeln!(io::stdout(), "{INCOMPLETE_MARKER}");
         }
-        copied
+        result
     }
 
-    fn copy(&self, out: &mut impl Write) -> Result<(), Failure> {
+    fn copy(&self, out: &mut SpooledOutput) -> Result<(), Failure> {
         let link = self.sync.apply(self.selector.link()?);
         if self.sync.allow_unsynced {
             warn_if_incomplete(&link.get_as::<Status>("/v1/status")?.value);
@@ -90,9 +94,9 @@ impl Export {
             let chunk =
                 message::read_chunk(&mut body).map_err(|e| link.incomplete("export", &e))?;
             if chunk.is_empty() {
-                return Ok(out.flush()?);
+                return Ok(());
             }
-            out.write_all(&chunk)?;
+            out.push(&chunk)?;
             lines += chunk.iter().filter(|byte| **byte == b'\n').count();
             progress.show(|| format!("exported {lines} keys"));
         }

@@ -387,7 +387,7 @@ fn a_truncated_export_fails_and_cannot_be_imported() {
     let value = ask(&["get", "k", "--raw"]);
     assert_eq!((value.status.code(), value.stdout.len()), (Some(3), 0));
     let export = ask(&["export"]);
-    assert_fails(&export, 3, "the export is incomplete");
+    assert_fails(&export, 1, "the export is incomplete");
     assert!(stdout(&export).starts_with(&numbered(1, "v")));
     let a = ready("a", &[]);
     assert_fails(&import(&a, export.stdout), 2, "export again");

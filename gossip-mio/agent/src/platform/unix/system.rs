@@ -7,7 +7,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{FileType, Mode, OFlags};
 use rustix::net::sockopt;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use socket2::Socket;
@@ -29,6 +29,12 @@ pub(crate) fn has_controlling_terminal() -> bool {
     // A serial line would otherwise wait for its carrier.
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
     rustix::fs::open("/dev/tty", flags, Mode::empty()).is_ok()
+}
+
+/// Whether standard output is known to be a regular file.
+pub(crate) fn is_stdout_a_file() -> bool {
+    let status = rustix::fs::fstat(io::stdout());
+    status.is_ok_and(|status| FileType::from_raw_mode(status.st_mode) == FileType::RegularFile)
 }
 
 /// Quotes a path as one shell word.

@@ -17,6 +17,11 @@ pub(crate) fn terminal_size() -> io::Result<(u16, u16)> {
     ratatui::crossterm::terminal::size()
 }
 
+/// The metadata of a handle does not distinguish a file from a pipe.
+pub(crate) const fn is_stdout_a_file() -> bool {
+    false
+}
+
 /// A console sends no SIGHUP.
 pub(crate) const fn has_controlling_terminal() -> bool {
     false
