@@ -28,9 +28,10 @@ const WITHHELD: &str = "waiting until this agent has found its cluster: run goss
 /// Print the value of a map key, or each sibling on its own line
 ///
 /// For a counter, prints the total. On a terminal, control characters and invalid UTF-8 are escaped.
-/// A file or a pipe gets the exact bytes, and a newline after text that does not end in one. It
-/// gets differing siblings only if each is one line of text. The remaining TTL goes to standard
-/// error.
+/// A file or a pipe gets the bytes, and a newline after text that does not end in one; use --raw for
+/// the exact bytes of any value. Text is UTF-8 without control characters other than tab, CR and LF.
+/// A file or a pipe gets differing siblings only if each is one line of text. The remaining TTL goes
+/// to standard error.
 #[derive(Args, Debug)]
 pub(crate) struct Get {
     /// The key

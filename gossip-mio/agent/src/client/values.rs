@@ -40,8 +40,10 @@ fn separable<'a>(values: &'a [&'a [u8]]) -> Result<&'a [&'a [u8]], Failure> {
     }
 }
 
+/// Short binary values, such as protobuf messages, are often valid UTF-8.
 fn is_text(value: &[u8]) -> bool {
-    str::from_utf8(value).is_ok() && !value.contains(&0)
+    let is_textual = |c: char| !c.is_control() || matches!(c, '\t' | '\r' | '\n');
+    str::from_utf8(value).is_ok_and(|text| text.chars().all(is_textual))
 }
 
 fn is_line(value: &[u8]) -> bool {

@@ -144,7 +144,7 @@ impl From<CommandError> for Refusal {
                 "this member is not down: if it has stopped, wait until gossip members shows it as down; if it is running, use gossip forget --expel".to_owned()
             }
             CommandError::Unresolved { siblings } => format!(
-                "this key has {siblings} concurrent values: print them with gossip get, replace them with gossip resolve"
+                "this key has {siblings} concurrent values: print them with gossip get --json, replace them with gossip resolve"
             ),
             _ => error.to_string(),
         };

@@ -22,7 +22,14 @@ fn a_pipe_gets_the_bytes_of_a_value_and_a_terminal_its_escapes() {
     for scope in [&[][..], &["state"]] {
         for (value, piped, shown) in [
             (&b"one\ntwo\n"[..], &b"one\ntwo\n"[..], r"one\ntwo\n"),
-            (b"\x1b[2J\\", b"\x1b[2J\\\n", r"\u{1b}[2J\"),
+            (b"\x1b[2J\\", b"\x1b[2J\\", r"\u{1b}[2J\"),
+            (b"a\tb\r\nc", b"a\tb\r\nc\n", r"a\tb\r\nc"),
+            (
+                b"\n\x02db\x10\x03",
+                b"\n\x02db\x10\x03",
+                r"\n\u{2}db\u{10}\u{3}",
+            ),
+            (b"a\x7f", b"a\x7f", r"a\u{7f}"),
             (b"\x30\x82\xff", b"\x30\x82\xff", r"0\x82\xff"),
             (b"a\0", b"a\0", r"a\u{0}"),
         ] {
@@ -52,4 +59,7 @@ fn siblings_of_several_lines_are_not_run_together() {
     let differing = a.cli(&["get", "differing"]);
     assert_fails(&differing, 1, "2 concurrent values");
     assert!(differing.stdout.is_empty());
+    let raw = a.cli(&["get", "differing", "--raw"]);
+    assert_fails(&raw, 1, "gossip get --json");
+    assert_eq!(a.json(&["get", "differing"])[1]["value"], "c");
 }
