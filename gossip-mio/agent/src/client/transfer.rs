@@ -47,8 +47,8 @@ pub(crate) struct Export {
 /// keys are kept. A counter is set to the exported total, so a second import changes nothing if it
 /// uses the same agent or the first has reached every agent. Values keep their expiry time, and
 /// expired ones are skipped; a ttl_s starts again. A key with siblings gets all of them back.
-/// An import that would replace differing siblings is refused. Blank lines and lines that start
-/// with # or // are skipped. The input is limited to 1 GiB, and a line to 8 MiB.
+/// An import that would replace differing siblings of several writers is refused. Blank lines and
+/// lines that start with # or // are skipped. The input is limited to 1 GiB, and a line to 8 MiB.
 #[derive(Args, Debug)]
 pub(crate) struct Import {
     /// A JSON Lines file, or - for standard input

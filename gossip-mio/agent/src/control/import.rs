@@ -179,7 +179,7 @@ impl Control {
         let effect = self
             .handle
             .read(|node| effect_of(node, &oldest.1, &live, &expired));
-        match effect.map_err(|e| e.at_line(newest.line))? {
+        match effect.map_err(|e| at_record(e, newest))? {
             Effect::Unchanged => plan.unchanged += 1,
             Effect::Complete { held } => {
                 plan.completed += 1;
@@ -268,6 +268,9 @@ impl Control {
             self.handle
                 .command(Command::ImportReceipts { key, receipts })?;
         }
+        self.handle
+            .host()
+            .write_with(|node| resolve_command(node, &record))?;
         let mut is_put = false;
         self.handle.host().write_with(|node| {
             let command = command_for(node, &record);
@@ -289,6 +292,33 @@ impl Control {
     fn ttl_start_ms(&self) -> u64 {
         self.handle.read(Node::ttl_start).as_millis()
     }
+}
+
+/// Names the line of a refused record. A conflict with the map is solved there, so it also names
+/// the key.
+fn at_record(refusal: Refusal, record: &Record) -> Refusal {
+    if refusal.status != 409 {
+        return refusal.at_line(record.line);
+    }
+    refusal.at_key(record.key.as_str()).at_line(record.line)
+}
+
+/// Whether these are siblings that one node has written, as an import does. They are no conflict
+/// between writers, so a later import may replace them.
+fn are_restored(siblings: &[Reading<'_>]) -> bool {
+    siblings.len() > 1 && (siblings.array_windows()).all(|[a, b]| a.writer.id == b.writer.id)
+}
+
+/// The command that must precede a record whose key has restored siblings, because only a `Merge`
+/// write replaces siblings. Unlike a delete, it leaves the key readable in between.
+fn resolve_command(node: &Node, record: &Record) -> Option<Command> {
+    let is_needed = record.policy != Policy::Merge
+        && !record.expiry.has_passed(node.ttl_start().as_millis())
+        && are_restored(&node.siblings(&record.key));
+    is_needed.then(|| Command::Resolve {
+        key: record.key.clone(),
+        value: Some(record.value.clone()),
+    })
 }
 
 /// The command that adds a record to the values of its key, or `None` if it has expired.
@@ -402,7 +432,10 @@ fn effect_of(
     let siblings = node.siblings(key);
     let is_counter = current.is_some_and(|one| one.total.is_some());
     node.check_map_write(key, value)?;
-    if has_no_other && !has_all && held.len() > 1 {
+    // Adding to another node's import would give the key two writers, which blocks later imports.
+    let is_foreign_import =
+        are_restored(&siblings) && siblings.iter().all(|one| one.writer.id != node.id());
+    if has_no_other && !has_all && held.len() > 1 && !is_foreign_import {
         return Ok(Effect::Complete { held });
     }
     if record.counter.is_some() {
@@ -424,7 +457,8 @@ fn effect_of(
         return Err(Refusal::new(409, sentence));
     }
     // The node lets a `Merge` write replace siblings, because it assumes that they were merged.
-    if held.len() > 1 || is_plain && siblings.len() > 1 {
+    let replaces_siblings = held.len() > 1 || (is_plain && siblings.len() > 1);
+    if replaces_siblings && !are_restored(&siblings) {
         let siblings = siblings.len();
         return Err(CommandError::Unresolved { siblings }.into());
     }

@@ -61,6 +61,12 @@ impl Refusal {
         Self { error, ..self }
     }
 
+    /// Names the key that caused the error.
+    pub(crate) fn at_key(self, key: &str) -> Self {
+        let error = format!("key {key:?}, {}", self.error);
+        Self { error, ..self }
+    }
+
     /// Says what had happened before the error.
     pub(crate) fn after(self, context: &str) -> Self {
         let error = format!("{context}; {}", self.error);

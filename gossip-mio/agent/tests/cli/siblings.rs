@@ -80,6 +80,46 @@ fn an_import_adds_the_siblings_that_an_earlier_one_has_left_out() {
 }
 
 #[test]
+fn an_import_replaces_the_siblings_of_an_earlier_one() {
+    let a = ready("a", &[]);
+    let b = ready("b", &["--seed", &a.address]);
+    run(&a, "wait --members 2 --timeout 40s");
+    for policy in ["keep_siblings", "merge"] {
+        for (agent, values) in [
+            (&a, &[("2", policy), ("1", policy)][..]),
+            (&a, &[("4", policy), ("3", policy)]),
+            (&b, &[("5", policy), ("4", policy), ("3", "keep_siblings")]),
+            (&a, &[("5", "last_write_wins")]),
+            (&b, &[("7", policy), ("6", policy)]),
+            (&b, &[("7", policy)]),
+        ] {
+            let input = lines(policy, values);
+            assert_eq!(succeeded(&import(agent, &input)), "imported 1 key\n");
+            run(agent, "wait --replicated 1 --timeout 40s");
+            for reader in [&a, &b] {
+                let held = reader.json(&["get", policy]);
+                let held = held.as_array().unwrap().iter();
+                let held: Vec<_> = held.map(|it| [&it["value"], &it["policy"]]).collect();
+                assert_eq!(json!(held), json!(values));
+            }
+        }
+    }
+}
+
+#[test]
+fn siblings_with_a_ttl_can_be_imported_repeatedly() {
+    let a = ready("a", &[]);
+    let input = r#"{"key":"k","value":"2","policy":"keep_siblings","ttl_s":3600}
+        {"key":"k","value":"1","policy":"keep_siblings","ttl_s":3600,"sibling":true}"#;
+    for _ in 0..3 {
+        assert_eq!(succeeded(&import(&a, input)), "imported 1 key\n");
+        assert_eq!(run(&a, "get k"), "2\n1\n");
+        let held = a.json(&["get", "k"]);
+        assert!(held[0]["ttl_s"].is_number() && held[1]["ttl_s"].is_number());
+    }
+}
+
+#[test]
 fn siblings_that_cannot_all_be_kept_are_refused_before_any_write() {
     let limits = "[protocol]\nmax_members = 3\nmax_value = 2048\nmax_map = 100000\n";
     let limits = File::new("sibling-limits", limits);

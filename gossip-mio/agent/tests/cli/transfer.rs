@@ -247,7 +247,7 @@ fn an_import_never_replaces_differing_siblings() {
         ] {
             let output = import(&a, numbered(1, "v") + &input);
             assert_fails(&output, 1, "2 concurrent values");
-            assert!(stderr(&output).contains("line 2, "));
+            assert!(stderr(&output).contains(r#"line 2, key "doc", "#));
         }
         assert_eq!(compact_export(&a), before);
     }
