@@ -20,6 +20,7 @@ use crate::http::message::HTTP_TIMEOUT;
 use crate::output::printable::{plain, plain_bytes};
 use crate::output::report::{Report, Tone, print_diagnostic};
 use crate::output::table::Cell;
+use crate::services::question::Question;
 use crate::services::silence::SilenceCause;
 
 type Bytes = gossip_core::Value;
@@ -145,6 +146,7 @@ impl Query {
         if let Some(warning) = query_timeout::warning(timeout) {
             print_diagnostic("warning", warning);
         }
+        let is_ping = Question::of(&self.topic) == Some(Question::Ping);
         let query = gossip_core::Command::Query {
             // The agent assigns the id.
             id: QueryId(0),
@@ -165,6 +167,7 @@ impl Query {
         let mut stream = link.follow(&query)?;
         let (mut answers, mut last) = (Vec::new(), QueryEvent::Other);
         let mut failed = 0;
+        let mut empty = 0;
         while let Some(event) = next_as::<QueryEvent>(&mut stream).map_err(|e| link.broken(&e))? {
             if self.client.is_json() {
                 self.client.report().text(&event.to_string())?;
@@ -172,6 +175,7 @@ impl Query {
             if let QueryEvent::Answer(answer) = &event.value {
                 let took = format!("{} ms", begun.elapsed().as_millis());
                 failed += usize::from(answer.error.is_some());
+                empty += usize::from(answer.error.is_none() && payload_of(answer).is_empty());
                 answers.push(vec![
                     plain(&answer.name).into(),
                     took.into(),
@@ -201,6 +205,12 @@ impl Query {
             print_diagnostic("warning", warning);
         }
         let need = self.need.map_or(0, |need| need.of(all));
+        if need > 0 && empty > 0 && !is_ping {
+            let warning = format!(
+                "{empty} of {all} answers are empty, and count for --need: an agent of 0.12.0 answers that way even without a handler for this query"
+            );
+            print_diagnostic("warning", &warning);
+        }
         match answers.len() - failed {
             _ if all == 0 && need > 0 => Err(Failure::Unmet(
                 "the query reached no other member: check gossip members".to_owned(),

@@ -10,7 +10,7 @@ pub(crate) mod journal;
 pub(crate) mod key_changes;
 pub(crate) mod peers;
 mod propagation;
-mod question;
+pub(crate) mod question;
 pub(crate) mod reload;
 pub(crate) mod seeds;
 pub(crate) mod shared_settings;

@@ -53,7 +53,7 @@ impl Question {
         }
     }
 
-    pub(super) fn of(name: &Key) -> Option<Self> {
+    pub(crate) fn of(name: &Key) -> Option<Self> {
         let mut all = Self::ALL.into_iter();
         all.find(|question| question.name() == name.as_str())
     }

@@ -74,6 +74,23 @@ fn a_topic_without_a_handler_fails_and_a_ping_needs_none() {
     run(&a, "query gossip/ping --need=all --timeout=40s");
 }
 
+/// An agent of 0.12.0 gives an empty answer to a topic that it has no handler for.
+#[test]
+fn an_empty_answer_that_counts_gets_a_warning_unless_it_is_to_a_ping() {
+    let a = ready("a", &[]);
+    let _b = ready(
+        "b",
+        &["--seed", &a.address, "--set=blank=", "--set=role=db"],
+    );
+    run(&a, "wait --members 2 --timeout 40s");
+    for (topic, warns) in [("blank", true), ("role", false), ("gossip/ping", false)] {
+        let query = a.cli(&["query", topic, "--need=all", "--timeout=40s"]);
+        assert!(query.status.success(), "{topic}");
+        let has_warning = stderr(&query).contains("1 of 1 answers are empty");
+        assert_eq!(has_warning, warns, "{topic}");
+    }
+}
+
 #[test]
 fn an_agent_and_a_library_read_the_errors_and_the_values_of_each_other() {
     const LIKE_AN_ERROR: &[u8] = b"\0gossip/error:failed:no";
