@@ -18,4 +18,4 @@ pub use node_tables::{AdmitTable, ProtocolTable};
 pub use root::{ConfigFile, Incomplete};
 pub use sections::{Advertise, DEFAULT_PORT, EncryptionTable, TlsTable};
 pub use units::parse_duration;
-pub use whole::parse_whole;
+pub use whole::{may_group_thousands, parse_whole};

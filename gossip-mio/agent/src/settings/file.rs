@@ -1,8 +1,10 @@
 //! Reads and writes one config file. Errors give the line number and a remedy.
 
+use std::ops::Range;
 use std::path::Path;
 
 use gossip_mio::gossip_core::Encryption;
+use gossip_net::internal::config_file::may_group_thousands;
 use serde_path_to_error::Segment;
 use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
@@ -59,6 +61,15 @@ impl File {
             let offset = offset_of(&invalid.path, &top);
             return Err(format!("{}: {}", place(offset), invalid.sentence));
         }
+        if let Some((key, span)) = first_grouped_number("", &top, text) {
+            let place = place(span.start);
+            let number = text.get(span).unwrap_or_default();
+            let whole = number.split('.').next().unwrap_or_default();
+            return Err(format!(
+                "{place}: {key}: the point in {number} may be a thousands separator: write {} or {whole}",
+                number.replace('.', "")
+            ));
+        }
         let warning = |entry: &Entry| {
             let warning = match entry.key.split_once('.').unwrap_or(("", &entry.key)) {
                 ("attributes", name) => misplaced_attribute(name, entry, text, &table)?,
@@ -109,6 +120,33 @@ fn first_date(value: &DeValue<'_>) -> Option<usize> {
     match value {
         DeValue::Table(table) => table.values().find_map(within),
         DeValue::Array(items) => items.iter().find_map(within),
+        _ => None,
+    }
+}
+
+/// The key and position of a whole number that is written like `10.000`. `key` is that of `value`,
+/// whose settings must be valid.
+fn first_grouped_number(
+    key: &str,
+    value: &DeValue<'_>,
+    text: &str,
+) -> Option<(String, Range<usize>)> {
+    match value {
+        // A filter compares with the application's data.
+        DeValue::Table(_) if key == "on.where" => None,
+        DeValue::Table(table) => table.iter().find_map(|(name, inner)| {
+            let key = format!("{key}.{}", name.get_ref());
+            let key = key.trim_start_matches('.');
+            if !matches!(inner.get_ref(), DeValue::Float(_)) {
+                return first_grouped_number(key, inner.get_ref(), text);
+            }
+            let takes_fraction = catalog::default_of(key).is_some_and(|default| default.is_f64());
+            let is_grouped = !takes_fraction && may_group_thousands(text.get(inner.span())?);
+            is_grouped.then(|| (key.to_owned(), inner.span()))
+        }),
+        DeValue::Array(items) => items
+            .iter()
+            .find_map(|item| first_grouped_number(key, item.get_ref(), text)),
         _ => None,
     }
 }

@@ -347,3 +347,38 @@ fn whole_numbers_are_read_as_helm_renders_them() {
         assert!(response.contains(setting), "{setting} in {response}");
     }
 }
+
+#[test]
+fn a_point_that_may_separate_thousands_is_refused() {
+    for (setting, is_refused) in [
+        ("protocol.max_members = 10.000", true),
+        ("protocol = { max_value = 64.000 }", true),
+        ("[http]\nmax_streams = 1.000", true),
+        ("protocol.max_members = 10.0", false),
+        ("protocol.max_members = 1.000e4", false),
+        ("protocol.phi_convict = 12.000", false),
+    ] {
+        let file = File::new("thousands", &format!("name = 'a'\n{setting}"));
+        let printed = gossip(&["config", "print", file.path()]).output().unwrap();
+        let error = String::from_utf8_lossy(&printed.stderr);
+        assert_eq!(printed.status.success(), !is_refused, "{setting}: {error}");
+        assert_eq!(error.contains("thousands separator"), is_refused, "{error}");
+    }
+}
+
+#[cfg(unix)]
+#[test]
+fn variables_and_flags_take_any_float_that_is_whole() {
+    let mut command = gossip(&[]);
+    command.env("GOSSIP_PROTOCOL_MAX_MAP", "1.34217728E8");
+    command.env("GOSSIP_PROTOCOL_MAX_MEMBERS", "2000.0");
+    let a = Agent::spawn(command, "100ms", "a", &["--http-max-streams=9.0"]);
+    let response = crate::control::raw(&a, "GET /v1/config HTTP/1.1\r\n\r\n");
+    for setting in [
+        r#""max_map":134217728,"#,
+        r#""max_members":2000,"#,
+        r#""max_streams":9,"#,
+    ] {
+        assert!(response.contains(setting), "{setting} in {response}");
+    }
+}

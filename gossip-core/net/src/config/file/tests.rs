@@ -120,10 +120,18 @@ fn durations_and_sizes_are_exact_or_refused() {
     for (seconds, text) in [(0, "0s"), (86_460, "1day 1m"), (3_888_000, "45days")] {
         assert_eq!(format_duration(Duration::from_secs(seconds)), text);
     }
-    for (text, bytes) in [("1400", 1400), ("10 kB", 10_000), ("1.5MiB", 3 << 19)] {
+    for (text, bytes) in [
+        ("1400", 1400),
+        ("10 kB", 10_000),
+        ("1.5MiB", 3 << 19),
+        ("1e3", 1000),
+        ("64.0", 64),
+    ] {
         assert_eq!(parse_size(text), Some(bytes), "{text}");
     }
-    for text in ["", "kB", "64M", "64.000", "1,400", "-1", "0.1KiB", "1e3"] {
+    for text in [
+        "", "kB", "64M", "64.000", "1,400", "-1", "0.1KiB", "1e-3", "inf",
+    ] {
         assert_eq!(parse_size(text), None, "{text}");
     }
     assert_eq!(

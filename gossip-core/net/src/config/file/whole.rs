@@ -15,13 +15,27 @@ fn from_float(number: f64) -> Option<u64> {
     (number <= MAX_EXACT_FLOAT).then(|| number.to_string().parse().ok())?
 }
 
-/// Parses digits, or a whole number with a signed exponent, such as `1.5e+06`. `64.000` is refused,
-/// because its point is probably a thousands separator.
+/// Whether the point in a number may be a thousands separator, as in `64.000`.
+///
+/// A deserialiser passes that on as 64.0, which a template may write for 64. Only a caller that has
+/// the text can refuse it.
+#[must_use]
+pub fn may_group_thousands(text: &str) -> bool {
+    text.split_once('.').is_some_and(|(_, decimals)| {
+        decimals.len() == 3 && decimals.bytes().all(|byte| byte.is_ascii_digit())
+    })
+}
+
+/// Parses digits, or a float that is a whole number, such as `1.5e+06` or `64.0`. `64.000` is
+/// refused, because its point is probably a thousands separator.
 #[must_use]
 pub fn parse_whole<T: TryFrom<u64>>(text: &str) -> Option<T> {
-    let number = match text.contains("e+") || text.contains("E+") {
-        true => from_float(text.parse().ok()?)?,
-        false => text.parse().ok()?,
+    if may_group_thousands(text) {
+        return None;
+    }
+    let number = match text.parse() {
+        Ok(integer) => integer,
+        Err(_) => from_float(text.parse().ok()?)?,
     };
     T::try_from(number).ok()
 }
