@@ -41,8 +41,8 @@ use crate::storage::unused::UnusedStores;
 /// Ctrl-C or SIGTERM leaves the cluster gracefully, and a second signal more than half a second
 /// later exits immediately. A leave that cannot hand over the node's data within --leave-timeout
 /// exits with 1, as does an agent that cannot close its store. SIGHUP reloads the config files and
-/// the TLS files. It ends only an agent that has neither and runs on a terminal. SIGUSR1 prints the
-/// status to standard error.
+/// the TLS files. An agent that has neither and still runs on a terminal ends instead, on Linux
+/// with a leave. SIGUSR1 prints the status to standard error.
 #[derive(Args, Debug)]
 #[command(after_long_help = help::TOPICS)]
 pub(crate) struct Options {
@@ -216,7 +216,11 @@ fn live(
             lines::run_stdin_commands(&handle, &event_log)
         })?;
     }
-    signals.serve(Arc::clone(&services.reload), Arc::clone(server.control()))?;
+    signals.serve(
+        handle.clone(),
+        Arc::clone(&services.reload),
+        Arc::clone(server.control()),
+    )?;
     systemd::spawn_notifier(handle.clone(), interval);
     let forget = {
         let control = Arc::clone(server.control());

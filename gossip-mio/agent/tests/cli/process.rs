@@ -143,32 +143,78 @@ fn an_agent_keeps_ignoring_sighup_if_it_was_started_that_way() {
     a.wait_for("leave_completed", |_| true);
 }
 
+/// Starts an agent from a script that leads a new session. The file is the other end of `$TERMINAL`,
+/// which becomes the session's controlling terminal if the script opens it.
+#[cfg(target_os = "linux")]
+fn start_in_session(script: &str, more: &[&str]) -> (Agent, std::fs::File) {
+    use rustix::io::{FdFlags, fcntl_setfd};
+
+    let (keyboard, _line) = crate::top::open_terminal(80, 24);
+    fcntl_setfd(&keyboard, FdFlags::CLOEXEC).unwrap();
+    let terminal = rustix::pty::ptsname(&keyboard, Vec::new()).unwrap();
+    let mut session = Command::new("setsid");
+    session.args(["env", "--default-signal=HUP", "sh", "-c", script]);
+    session
+        .arg(env!("CARGO_BIN_EXE_gossip"))
+        .env("TERMINAL", terminal.to_str().unwrap());
+    (Agent::spawn(session, "100ms", "a", more), keyboard)
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 fn sighup_ends_an_agent_without_files_only_on_a_terminal() {
-    use std::os::unix::process::ExitStatusExt;
+    for script in [
+        r#"exec "$0" "$@""#,
+        r#"trap '' HUP; exec "$0" "$@" 3<>"$TERMINAL""#,
+    ] {
+        let (mut service, _keyboard) = start_in_session(script, &["--stdin"]);
+        service.signal("-HUP");
+        service.send_line("put k=v");
+        service.wait_for("map_changed", |line| line["new"] == "v");
+    }
 
-    let start = |script: &str, terminal: &str| {
-        let mut session = Command::new("setsid");
-        session.args(["env", "--default-signal=HUP", "sh", "-c", script]);
-        session
-            .arg(env!("CARGO_BIN_EXE_gossip"))
-            .env("TERMINAL", terminal);
-        Agent::spawn(session, "100ms", "a", &["--stdin"])
-    };
-    let mut service = start(r#"exec "$0" "$@""#, "");
-    service.signal("-HUP");
-    service.send_line("put k=v");
-    service.wait_for("map_changed", |line| line["new"] == "v");
-
-    let (keyboard, _line) = crate::top::open_terminal(80, 24);
-    let terminal = rustix::pty::ptsname(&keyboard, Vec::new()).unwrap();
-    // The first terminal that the leader of a session opens becomes its controlling one.
-    let script = r#"exec "$0" "$@" 3<>"$TERMINAL""#;
-    let mut trial = start(script, terminal.to_str().unwrap());
+    let (mut trial, _keyboard) = start_in_session(r#"exec "$0" "$@" 3<>"$TERMINAL""#, &[]);
     trial.signal("-HUP");
-    assert_eq!(ended(&mut trial.child), None);
-    assert_eq!(trial.child.wait().unwrap().signal(), Some(1));
+    trial.wait_for("leave_completed", |_| true);
+    assert_eq!(ended(&mut trial.child), Some(0));
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn sighup_reloads_a_background_job_after_a_logout() {
+    use crate::harness::{eventually, until};
+
+    /// The agent is not the test's child, so nothing else ends it.
+    struct Job(String);
+
+    impl Job {
+        fn signal(&self, signal: &str) {
+            let _ = Command::new("kill").args([signal, &self.0]).status();
+        }
+    }
+
+    impl Drop for Job {
+        fn drop(&mut self) {
+            self.signal("-KILL");
+        }
+    }
+
+    let script = r#"exec 3<>"$TERMINAL"; set -m; "$0" "$@" & echo "job $!" >&2; read -r logout"#;
+    let (mut shell, _keyboard) = start_in_session(script, &[]);
+    let job = Job(eventually("the shell names its job", || {
+        let records = shell.records();
+        let id = records.lines().find_map(|line| line.strip_prefix("job "));
+        id.map(str::to_owned)
+    }));
+    shell.send_line("");
+    until("the agent notices the logout", || {
+        shell.records().contains("the terminal has closed")
+    });
+    job.signal("-HUP");
+    until("the agent tries to reload", || {
+        shell.records().contains("no config file to reload")
+    });
+    assert!(shell.cli(&["put", "k=v"]).status.success());
 }
 
 /// Starts an agent with human-readable output, which can be read line by line.

@@ -1,8 +1,8 @@
 //! Signal handlers.
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::{fs, io};
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR1};
 use signal_hook::{flag, iterator};
@@ -26,6 +26,17 @@ impl Signals {
     pub(crate) fn forever(&mut self) -> impl Iterator<Item = ()> {
         self.0.forever().map(drop)
     }
+}
+
+/// Whether the process ignores SIGHUP, as it does under `nohup`. `None` without the `/proc` of
+/// Linux, because `sigaction` needs `unsafe` code.
+pub(crate) fn is_hangup_ignored() -> Option<bool> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let mask = status
+        .lines()
+        .find_map(|line| line.strip_prefix("SigIgn:"))?;
+    let mask = u128::from_str_radix(mask.trim(), 16).ok()?;
+    Some(mask & (1 << (SIGHUP - 1)) != 0)
 }
 
 /// A flag that the first [`Signal::Stop`] sets. The second exits immediately.

@@ -26,6 +26,11 @@ impl Signals {
     }
 }
 
+/// A console sends no SIGHUP.
+pub(crate) const fn is_hangup_ignored() -> Option<bool> {
+    None
+}
+
 pub(crate) fn interrupt_flag() -> io::Result<Arc<AtomicBool>> {
     let flag = Arc::new(AtomicBool::new(false));
     let is_set = Arc::clone(&flag);
