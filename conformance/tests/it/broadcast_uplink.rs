@@ -64,6 +64,14 @@ impl Load {
         longest
     }
 
+    /// The number of deliveries, apart from those of the first `skipped` broadcasts.
+    fn deliveries(&self, skipped: usize) -> usize {
+        let skipped = u64::try_from(skipped).unwrap();
+        self.cluster.count_events(
+            |event| matches!(event, Event::Broadcast { number, .. } if *number > skipped),
+        )
+    }
+
     /// The longest delay of any delivery, apart from those of the first `skipped` broadcasts.
     fn longest_delay(&self, skipped: usize) -> Duration {
         let mut longest = Duration::ZERO;
@@ -164,4 +172,42 @@ fn loss_and_delay_cause_no_refusal() {
         load.finish(5);
         assert_eq!(load.refused, 0);
     }
+}
+
+/// Node 0 has broadcast for 20 s on an unlimited network, with a round trip of 80 ms.
+fn busy_pair() -> Load {
+    let options = Cluster::of(2).spare(3).delay(Delay::constant(40 * MILLI));
+    let mut load = Load::new(options);
+    load.offer(100, 20);
+    load
+}
+
+#[test]
+fn a_restart_causes_no_refusal_and_delays_no_new_broadcast() {
+    for seconds_down in [1, 3] {
+        let mut load = busy_pair();
+        load.cluster.kill(1);
+        load.offer(100, seconds_down);
+        load.cluster.start(1);
+        let before = load.sent.len();
+        load.offer(100, 8);
+        load.cluster.pass(SECOND);
+        assert_eq!(load.refused, 0, "down for {seconds_down} s");
+        assert_eq!(load.deliveries(before), 800);
+        assert!(load.longest_delay(before) < 3 * SECOND);
+    }
+}
+
+#[test]
+fn a_majority_of_newcomers_causes_no_refusal() {
+    let mut load = busy_pair();
+    for number in 2..5 {
+        load.cluster.start(number);
+    }
+    let before = load.sent.len();
+    load.offer(100, 6);
+    load.cluster.pass(SECOND);
+    assert_eq!(load.refused, 0);
+    assert_eq!(load.deliveries(before), 4 * 600);
+    assert!(load.longest_delay(before) < 3 * SECOND);
 }

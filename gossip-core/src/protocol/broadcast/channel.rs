@@ -14,6 +14,7 @@ use super::log_path::{delivered_from, marker_in};
 use super::output::{item, transmit};
 use super::repair::{Repair, response};
 use super::sending::Sending;
+use super::start::Uptime;
 use super::stream::Stream;
 use super::streams::{DELIVERY_PAUSE, Streams, delivery_quota, live_sender};
 use super::uplink::Uplink;
@@ -326,7 +327,11 @@ impl Channel {
                         } else {
                             stream.on_duplicate(number, env.now + left);
                         }
-                        if source == origin.id && number > stream.position() {
+                        // An old broadcast says nothing about the relayed copies of later ones.
+                        let is_old = stream
+                            .start
+                            .follows(Uptime::of(env), number, env.now + left);
+                        if source == origin.id && number > stream.position() && !is_old {
                             stream.start.on_senders_copy(number);
                         }
                         // An earlier process may have sent it in its log.

@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::output::{item, transmit};
+use super::start::Uptime;
 use super::stream::Stream;
 use super::streams::{Streams, live_sender};
 use crate::base::identity::NodeId;
@@ -164,7 +165,10 @@ impl Repair {
                 continue;
             }
             if let Some(to) = to {
-                let ranges = stream.gaps().into_iter().map(want);
+                // The probes come first, because a response ends at its size limit.
+                let probes = stream.probes(Uptime::of(env)).into_iter();
+                let probes = probes.map(|number| (number.saturating_sub(1), number));
+                let ranges = probes.chain(stream.gaps()).map(want);
                 requests.entry(to).or_default().extend(ranges);
             }
         }

@@ -130,6 +130,11 @@ impl Start {
         !self.hears(number) && self.age(uptime.now, expires) > uptime.elapsed.saturating_add(margin)
     }
 
+    /// Whether a retained broadcast of this number may have been sent before the start.
+    pub(super) fn may_follow(&self, uptime: Uptime, number: u64) -> bool {
+        !self.hears(number) && self.ttl().is_some_and(|ttl| uptime.elapsed < ttl)
+    }
+
     /// Whether only its sender can tell if a broadcast was sent since the start.
     pub(super) fn doubts(&self, uptime: Uptime, number: u64, expires: Instant) -> bool {
         // A late copy can overtake the marker that shows its sender's TTL.

@@ -30,6 +30,12 @@ const HELD_OVERHEAD_BYTES: usize = 112;
 /// The maximum number of gaps that one request names per stream.
 const MAX_REQUESTED_GAPS: usize = 8;
 
+/// The number of single broadcasts that a request samples from a gap, to find the start in it.
+const PROBES_PER_GAP: u64 = 8;
+
+/// A gap up to this length is fetched sooner than it is searched.
+const MAX_UNPROBED_GAP: u64 = 64;
+
 /// The maximum number of held broadcasts that are searched for gaps at once.
 const MAX_GAP_SCAN: usize = 8192;
 
@@ -317,6 +323,12 @@ impl Stream {
                     content,
                 });
             }
+            if let Some((last, expires)) = self.last_before_new(uptime) {
+                self.start.end_inquiry();
+                self.position = last;
+                self.horizon = self.horizon.max(expires).max(now);
+                continue;
+            }
             // Peers do not retain what they have delivered from the log before the stream began.
             let logged_before = if self.start.hears(first) {
                 0
@@ -352,8 +364,45 @@ impl Stream {
     /// Whether a broadcast was sent before this process started, as it or any later one shows.
     fn predates_start(&self, uptime: Uptime, number: u64) -> bool {
         let mut held = self.held.range(number..).take(MAX_GAP_SCAN);
-        !self.start.hears(number)
-            && held.any(|(number, held)| self.start.follows(uptime, *number, held.expires))
+        !self.start.hears(number) && held.any(|(number, held)| self.is_old(uptime, *number, held))
+    }
+
+    /// Whether a broadcast's own age shows that it was sent before this process started.
+    fn is_old(&self, uptime: Uptime, number: u64, held: &Held) -> bool {
+        self.start.follows(uptime, number, held.expires)
+    }
+
+    /// The number and expiry of the last waiting broadcast that predates the start, if a newer one
+    /// waits behind it. Fetching the gaps before it would only delay that one.
+    fn last_before_new(&self, uptime: Uptime) -> Option<(u64, Instant)> {
+        let mut last = None;
+        for (number, held) in self.after(self.position).take(MAX_GAP_SCAN) {
+            if !self.is_old(uptime, number, held) {
+                return last;
+            }
+            last = Some((number, held.expires));
+        }
+        None
+    }
+
+    /// The missing broadcasts whose ages would show where the start lies (rule B19).
+    pub(super) fn probes(&self, uptime: Uptime) -> SmallVec<u64, MAX_REQUESTED_GAPS> {
+        let mut probes = SmallVec::new();
+        let next_held = self.after(self.position).next();
+        let gap_end = next_held.map_or(self.end(), |(number, _)| number.saturating_sub(1));
+        let length = gap_end.saturating_sub(self.position);
+        if length <= MAX_UNPROBED_GAP || !self.start.may_follow(uptime, gap_end) {
+            return probes;
+        }
+        let step = length.div_euclid(PROBES_PER_GAP);
+        for index in 1..PROBES_PER_GAP {
+            probes.push(self.position.saturating_add(step.saturating_mul(index)));
+        }
+        // With periodic dissemination, no push brings a new broadcast.
+        if self.end() > self.last_held() {
+            probes.push(self.end());
+        }
+        probes
     }
 
     /// The range `(after, upto]` that the sender is asked for, because it is in doubt (rule B19).

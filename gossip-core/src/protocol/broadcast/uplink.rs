@@ -25,8 +25,8 @@ use crate::base::origin::Origin;
 use crate::base::rng::below;
 use crate::base::time::{Instant, part};
 use crate::context::{BroadcastItem, Effects, Env, Members, Receiver};
-use crate::model::membership::Audience;
 use crate::model::membership::peers::sample;
+use crate::model::membership::{Audience, Record};
 use crate::protocol::dissemination::timing::any_other;
 use crate::wire::broadcast::BroadcastHead;
 
@@ -221,6 +221,9 @@ impl Uplink {
             self.spread = own.position();
             return;
         }
+        self.spread = self
+            .spread
+            .max(last_before_arrival(env, members, own, &peers));
         let max_backlog = (bytes_per_second(env).div_euclid(2))
             .saturating_mul(MAX_BACKLOG_HALF_SECONDS)
             .max(MAX_OVERDUE_BYTES);
@@ -255,6 +258,18 @@ impl Uplink {
         let middle = positions.len().div_euclid(2);
         positions.get(middle).copied().unwrap_or(0)
     }
+}
+
+/// The last broadcast that was sent before any of `peers` came up, or 0. Their lack of it says
+/// nothing about the uplink.
+fn last_before_arrival(env: &Env, members: &Members, own: &Stream, peers: &[NodeId]) -> u64 {
+    let records = peers.iter().filter_map(|id| members.table.get(*id));
+    let Some(arrival) = records.map(Record::since).min() else {
+        return 0;
+    };
+    let expiry = arrival + env.config.broadcast_ttl;
+    let earlier = own.after(0).take_while(|(_, held)| held.expires < expiry);
+    earlier.last().map_or(0, |(number, _)| number)
 }
 
 /// Draws the members to ask: those of the local datacenter or, if there are none, a bridge.
