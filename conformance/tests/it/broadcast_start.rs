@@ -193,3 +193,44 @@ fn a_process_that_sleeps_soon_after_its_start_hears_what_was_sent_meanwhile() {
     cluster.pass(15 * SECOND);
     assert_eq!(heard(&cluster, 5), ["after"]);
 }
+
+#[test]
+fn a_broadcast_before_its_senders_join_is_not_repeated_under_clock_skew() {
+    for (skewed, ahead_ms) in [(2, -20_000), (1, 20_000)] {
+        for unjoined in [Duration::ZERO, 8 * SECOND] {
+            let mut cluster = Cluster::of(4).seeds([0]).form();
+            cluster.set_clock(skewed, ahead_ms);
+            cluster.restart(1);
+            cluster.broadcast(1, "news", "in the log");
+            cluster.pass(2 * SECOND);
+            cluster.broadcast(1, "news", "on the channel");
+            cluster.pass(2 * SECOND);
+            cluster.cut_off([2]);
+            cluster.restart(2);
+            cluster.pass(unjoined);
+            cluster.heal();
+            cluster.broadcast(1, "news", "after");
+            cluster.pass(15 * SECOND);
+            let expected = ["in the log", "on the channel", "after"];
+            assert_eq!(heard(&cluster, 2), expected, "{skewed}, {unjoined:?}");
+        }
+    }
+}
+
+#[test]
+fn a_log_entry_that_wall_clocks_let_through_repeats_no_later_broadcast() {
+    let mut cluster = Cluster::of(4).seeds([0]).form();
+    cluster.set_clock(2, -20_000);
+    cluster.restart(1);
+    cluster.broadcast(1, "news", "in the log");
+    cluster.pass(2 * SECOND);
+    cluster.broadcast(1, "news", "on the channel");
+    cluster.pass(2 * SECOND);
+    cluster.leave(1);
+    cluster.pass(3 * SECOND);
+    cluster.restart(2);
+    cluster.pass(15 * SECOND);
+    let mut heard = heard(&cluster, 2);
+    heard.retain(|payload| payload != "in the log");
+    assert_eq!(heard, ["on the channel"]);
+}

@@ -327,12 +327,8 @@ impl Channel {
                         } else {
                             stream.on_duplicate(number, env.now + left);
                         }
-                        // An old broadcast says nothing about the relayed copies of later ones.
-                        let is_old = stream
-                            .start
-                            .follows(Uptime::of(env), number, env.now + left);
-                        if source == origin.id && number > stream.position() && !is_old {
-                            stream.start.on_senders_copy(number);
+                        if source == origin.id {
+                            stream.on_senders_copy(Uptime::of(env), number, env.now + left);
                         }
                         // An earlier process may have sent it in its log.
                         if !stream.is_superseded {

@@ -8,7 +8,8 @@
 //!
 //! # Invariant
 //!
-//! Once a broadcast is heard, so are all later ones.
+//! Once a broadcast is heard, so are all later ones. A log entry that only wall clocks have dated
+//! is delivered without counting as heard.
 
 use core::time::Duration;
 

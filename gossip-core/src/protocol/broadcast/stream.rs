@@ -56,6 +56,8 @@ pub(super) struct Held {
     pub(super) expires: Instant,
     /// A bit mask of the push trees in which this node has forwarded it.
     forwarded: u8,
+    /// Whether it came from a log and may predate the start, which `expires` does not show.
+    is_undated: bool,
 }
 
 /// The next thing to report to the application.
@@ -253,6 +255,36 @@ impl Stream {
         number > self.position && self.hold(number, content, expires)
     }
 
+    /// Holds a broadcast that the log path has released. That has judged its age by wall clocks, so
+    /// if it may be old, its sender's copy decides (rule B19).
+    pub(super) fn insert_logged(&mut self, uptime: Uptime, number: u64, content: &[u8]) {
+        if !self.insert(number, content, uptime.now + uptime.usual_ttl) {
+            return;
+        }
+        if !self.start.may_follow(uptime, number) {
+            self.start.hear_from(number);
+        } else if let Some(held) = self.held.get_mut(&number) {
+            held.is_undated = true;
+        }
+    }
+
+    /// Records that a held broadcast has come straight from its sender, with this expiry.
+    pub(super) fn on_senders_copy(&mut self, uptime: Uptime, number: u64, expires: Instant) {
+        if number <= self.position {
+            return;
+        }
+        if let Some(held) = self.held.get_mut(&number)
+            && held.is_undated
+        {
+            held.expires = expires;
+            held.is_undated = false;
+        }
+        // An old broadcast says nothing about the relayed copies of later ones.
+        if !self.start.follows(uptime, number, expires) {
+            self.start.on_senders_copy(number);
+        }
+    }
+
     /// Records the expiry of another copy of a held broadcast. The copy that has spent the least
     /// time in transit shows the age best.
     pub(super) fn on_duplicate(&mut self, number: u64, expires: Instant) {
@@ -275,6 +307,7 @@ impl Stream {
             content: content.into(),
             expires,
             forwarded: 0,
+            is_undated: false,
         };
         self.held.insert(number, held);
         true
@@ -303,10 +336,11 @@ impl Stream {
             let first = self.position.checked_add(1)?;
             if let Some(held) = self.held.get(&first) {
                 let (content, expires) = (Arc::clone(&held.content), held.expires);
+                let is_undated = held.is_undated;
                 let is_old = self.predates_start(uptime, first);
                 let is_in_doubt = !is_old
                     && !self.start.hears(first)
-                    && self.start.doubts(uptime, first, expires);
+                    && (is_undated || self.start.doubts(uptime, first, expires));
                 if is_in_doubt && self.start.inquire(now) {
                     return None;
                 }
@@ -316,7 +350,10 @@ impl Stream {
                 if is_old {
                     continue;
                 }
-                self.start.hear_from(first);
+                // Wall clocks that have let one broadcast through must not decide for later ones.
+                if !is_undated {
+                    self.start.hear_from(first);
+                }
                 (self.backlog, self.rewound_from) = (0, 0);
                 return Some(Delivery::Event {
                     number: first,
@@ -369,7 +406,7 @@ impl Stream {
 
     /// Whether a broadcast's own age shows that it was sent before this process started.
     fn is_old(&self, uptime: Uptime, number: u64, held: &Held) -> bool {
-        self.start.follows(uptime, number, held.expires)
+        !held.is_undated && self.start.follows(uptime, number, held.expires)
     }
 
     /// The number and expiry of the last waiting broadcast that predates the start, if a newer one

@@ -15,6 +15,7 @@ use crate::model::member_log::log::Log;
 use crate::model::membership::MemberState;
 use crate::model::membership::change::MemberChange;
 use crate::protocol::broadcast::log_path::{delivered_from, marker_in};
+use crate::protocol::broadcast::start::Uptime;
 use crate::protocol::broadcast::stream::cost;
 use crate::protocol::broadcast::streams::buffer_bytes;
 use crate::protocol::clock_skew::ClockSkew;
@@ -166,10 +167,7 @@ impl Channel {
                         generation: incarnation_start,
                     };
                     self.streams.change(origin, |stream| {
-                        // The log path has judged its age, which `expires` does not show.
-                        if stream.insert(number, &content, expires) {
-                            stream.start.hear_from(number);
-                        }
+                        stream.insert_logged(Uptime::of(env), number, &content);
                     });
                 }
                 event => {
