@@ -211,3 +211,25 @@ fn a_majority_of_newcomers_causes_no_refusal() {
     assert_eq!(load.deliveries(before), 4 * 600);
     assert!(load.longest_delay(before) < 3 * SECOND);
 }
+
+#[test]
+fn a_refusal_names_its_cause() {
+    let broadcast = || Command::Broadcast {
+        name: key("t"),
+        payload: value([b'x'; 900]),
+    };
+    let mut load = Load::behind_uplink(2, 50 * MILLI);
+    let mut burst = (0..10_000).map(|_| load.cluster.ask(1, broadcast()));
+    let text = burst.find_map(Result::err).unwrap().to_string();
+    assert!(text.contains("broadcast_buffer"), "{text}");
+    assert!(!text.contains("network"), "{text}");
+
+    let mut load = Load::behind_uplink(2, 50 * MILLI);
+    let mut steady = (0..10_000).map(|_| {
+        load.cluster.pass(3 * MILLI);
+        load.cluster.ask(0, broadcast())
+    });
+    let text = steady.find_map(Result::err).unwrap().to_string();
+    assert!(text.contains("network"), "{text}");
+    assert!(!text.contains("broadcast_buffer"), "{text}");
+}

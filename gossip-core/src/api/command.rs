@@ -722,15 +722,19 @@ pub enum CommandError {
     /// This node broadcasts faster than a sixteenth of
     /// [`Config::broadcast_buffer`](crate::Config::broadcast_buffer) per second, or faster than the
     /// network delivers. The broadcast was not sent, so a retry is safe.
-    #[error(
-        "broadcasts exceed what the network delivers, or the {limit} bytes per second that broadcast_buffer allows: retry later, or send fewer"
-    )]
+    #[error("broadcasts exceed {}: retry later, or send fewer", if *.is_congested {
+        alloc::string::String::from("what the network delivers")
+    } else {
+        alloc::format!("the {} bytes per second that broadcast_buffer allows", .limit)
+    })]
     #[non_exhaustive]
     BroadcastRateExceeded {
         /// The limit that `broadcast_buffer` sets, in bytes per second.
         limit: usize,
         /// The time after which to try again.
         retry_after: Duration,
+        /// Whether the network is the cause, and not `limit`.
+        is_congested: bool,
     },
     /// This node has [`MAX_REPLICATION_WAITS`] open replication waits.
     #[error("this node has {MAX_REPLICATION_WAITS} open replication waits: wait until one ends")]

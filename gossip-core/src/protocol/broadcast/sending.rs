@@ -70,7 +70,11 @@ impl Sending {
         let end = start + time;
         let retry_after = end - (env.now + BROADCAST_BURST);
         if !retry_after.is_zero() {
-            return Err(CommandError::BroadcastRateExceeded { limit, retry_after });
+            return Err(CommandError::BroadcastRateExceeded {
+                limit,
+                retry_after,
+                is_congested: false,
+            });
         }
         self.spent_until = Some(end);
         Ok(())

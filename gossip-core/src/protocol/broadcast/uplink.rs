@@ -126,6 +126,7 @@ impl Uplink {
             Some(review) if self.is_overloaded => Err(CommandError::BroadcastRateExceeded {
                 limit: bytes_per_second(env),
                 retry_after: review.max(env.next_instant()) - env.now,
+                is_congested: true,
             }),
             _ => Ok(()),
         }
