@@ -184,9 +184,10 @@ fn busy_pair() -> Load {
 
 #[test]
 fn a_restart_causes_no_refusal_and_delays_no_new_broadcast() {
-    for seconds_down in [1, 3] {
+    // A crashed host is silent, so it still counts as live when it returns.
+    for (stop, seconds_down) in [Cluster::kill, Cluster::crash].into_iter().zip([1, 3]) {
         let mut load = busy_pair();
-        load.cluster.kill(1);
+        stop(&mut load.cluster, 1);
         load.offer(100, seconds_down);
         load.cluster.start(1);
         let before = load.sent.len();
