@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use conformance::sim::Durability;
 use conformance::sim::network::Delay;
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND};
 use gossip_core::{Capability, Event};
@@ -269,6 +270,28 @@ fn a_restart_repeats_no_broadcast_of_a_job_that_leaves_before_or_after_it() {
             cluster.pass(10 * SECOND);
             let heard = heard(&cluster, restarted);
             assert_eq!(heard, ["purge"], "{restarted}, {leaves_first}");
+        }
+    }
+}
+
+/// The restarted nodes learn each other's tables before they learn of the job.
+#[test]
+fn seeds_that_restart_together_repeat_no_broadcast_of_a_job_that_has_left() {
+    for seed in 0..5 {
+        let options = Cluster::of(3).spare(1).seeds([0]).seed(seed);
+        let mut cluster = options.disks(Durability::Synced).form();
+        cluster.start(3);
+        cluster.broadcast(3, "news", "migrate");
+        cluster.leave(3);
+        cluster.pass(8 * SECOND);
+        cluster.pause(2);
+        cluster.restart(0);
+        cluster.restart(1);
+        cluster.pass(2 * SECOND);
+        cluster.resume(2);
+        cluster.pass(15 * SECOND);
+        for number in 0..3 {
+            assert_eq!(heard(&cluster, number), ["migrate"], "seed {seed}");
         }
     }
 }

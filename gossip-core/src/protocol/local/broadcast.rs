@@ -291,10 +291,12 @@ impl Broadcasts {
             (true, None) => ExpiryAuthority::Writer,
             (false, _) => ExpiryAuthority::Clocks,
         };
+        // A node can join others that are new too, and learn only later of a writer that has left.
+        let is_running = record.state() == MemberState::Live;
         let pending = undecided.unwrap_or(Pending {
             writer: from,
             last_delivered,
-            is_probably_new: members.is_learned && !members.is_joining(env),
+            is_probably_new: is_running && members.is_learned && !members.is_joining(env),
         });
         self.deliver(env, members, clocks, pending, authority)
     }
