@@ -7,6 +7,7 @@ use std::ops::{Deref, DerefMut};
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Weak};
 use std::task::Wake;
+use std::time::Duration;
 use std::{io, thread};
 
 use gossip_core::hosting::{Effect, HostedLifecycle, HostedMap, Patience};
@@ -33,6 +34,12 @@ use crate::api::clock::Clock;
 use crate::api::durations::Durations;
 use crate::api::faults::Faults;
 use crate::api::items::NameTaken;
+
+/// How long a handle waits for a node in its last turns. The limit is for a transport or a waker
+/// that needs something that the waiting thread holds.
+const MAX_DEPARTURE_WAIT: Duration = Duration::from_secs(5);
+
+const DEPARTURE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A shared reference to a node. Unlike an `Owner`, it does not keep it running.
 #[derive(Clone, Debug)]
@@ -88,6 +95,8 @@ pub(crate) struct State {
     pub(crate) keeper: Option<Weak<Keeper>>,
     /// Set once the last owner or the event loop has been dropped, which makes the node leave.
     pub(crate) patience: Option<Patience>,
+    /// Whether a thread runs the node's last turns, in place of its event loop.
+    pub(crate) is_departing: bool,
     /// Whether a watch has found that the cluster's map has not arrived.
     is_map_awaited: bool,
     /// Whether a panic under the lock may have left the node inconsistent.
@@ -151,6 +160,7 @@ impl Host {
             has_owner: true,
             keeper: None,
             patience: None,
+            is_departing: false,
             is_map_awaited: false,
             has_panicked: false,
             faults: Faults::default(),
@@ -417,6 +427,9 @@ pub(crate) struct Guard<'a> {
 impl<'a> Guard<'a> {
     fn new(state: &'a PriorityLock<State>, caller: Caller) -> Self {
         let mut locked = state.lock(caller);
+        if caller == Caller::Handle && locked.is_departing && !threads::Pumping::is_active() {
+            locked = await_departure(state, locked);
+        }
         // This follows the lock, because the exit may have begun while the thread waited for it.
         if caller == Caller::Handle && threads::is_held() {
             drop(locked);
@@ -429,6 +442,22 @@ impl<'a> Guard<'a> {
             was_panicking: thread::panicking(),
         }
     }
+}
+
+/// Releases the lock until the node has ended. A caller that panics because the node is leaving
+/// could otherwise abort the process before a peer has the writes.
+#[cold]
+fn await_departure<'a>(
+    lock: &'a PriorityLock<State>,
+    mut state: Locked<'a, State>,
+) -> Locked<'a, State> {
+    let began = std::time::Instant::now();
+    while !state.has_ended() && began.elapsed() < MAX_DEPARTURE_WAIT {
+        drop(state);
+        thread::sleep(DEPARTURE_POLL_INTERVAL);
+        state = lock.lock(Caller::Handle);
+    }
+    state
 }
 
 impl Deref for Guard<'_> {

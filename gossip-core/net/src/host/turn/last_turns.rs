@@ -81,7 +81,9 @@ impl Departure {
             } else {
                 Duration::ZERO
             };
-            self.pump.driver.host.lock().leave_within(timeout);
+            let mut state = self.pump.driver.host.lock();
+            state.is_departing = true;
+            state.leave_within(timeout);
         }
         let Next::Wait(wait) = self.pump.turn(&mut Context::from_waker(Waker::noop()))? else {
             return Ok(Step::End);
