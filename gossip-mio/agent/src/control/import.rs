@@ -5,6 +5,7 @@
 //! A key with siblings gets its oldest value like any other key. The rest follow in rounds, each of
 //! which adds one value to every such key, because the node opens a new log for each round.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufRead;
 use std::sync::{MutexGuard, TryLockError};
 use std::time::{Duration, Instant};
@@ -303,10 +304,18 @@ fn at_record(refusal: Refusal, record: &Record) -> Refusal {
     refusal.at_key(record.key.as_str()).at_line(record.line)
 }
 
-/// Whether these are siblings that one node has written, as an import does. They are no conflict
-/// between writers, so a later import may replace them.
+/// Whether one node has written all the values of these siblings, as an import does. They are no
+/// conflict between writers, even if others have imported the same, so an import may replace them.
 fn are_restored(siblings: &[Reading<'_>]) -> bool {
-    siblings.len() > 1 && (siblings.array_windows()).all(|[a, b]| a.writer.id == b.writer.id)
+    let values: BTreeSet<_> = siblings.iter().map(|one| one.value).collect();
+    let mut by_writer: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for one in siblings {
+        by_writer
+            .entry(one.writer.id)
+            .or_default()
+            .insert(one.value);
+    }
+    siblings.len() > 1 && by_writer.values().any(|own| *own == values)
 }
 
 /// The command that must precede a record whose key has restored siblings, because only a `Merge`

@@ -107,6 +107,20 @@ fn an_import_replaces_the_siblings_of_an_earlier_one() {
 }
 
 #[test]
+fn an_import_replaces_the_siblings_that_two_agents_have_imported_at_once() {
+    let (a, b) = (ready("a", &[]), ready("b", &[]));
+    let input = lines("k", &[("2", "keep_siblings"), ("1", "keep_siblings")]);
+    for agent in [&a, &b] {
+        succeeded(&import(agent, &input));
+    }
+    run(&b, &format!("join {}", a.address));
+    run(&b, "wait --replicated 1 --timeout 40s");
+    assert_eq!(a.json(&["get", "k"]).as_array().unwrap().len(), 4);
+    succeeded(&import(&a, &lines("k", &[("3", "last_write_wins")])));
+    assert_eq!(run(&a, "get k"), "3\n");
+}
+
+#[test]
 fn siblings_with_a_ttl_can_be_imported_repeatedly() {
     let a = ready("a", &[]);
     let input = r#"{"key":"k","value":"2","policy":"keep_siblings","ttl_s":3600}
