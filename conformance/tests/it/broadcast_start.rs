@@ -277,18 +277,27 @@ fn a_restart_repeats_no_broadcast_of_a_job_that_leaves_before_or_after_it() {
 /// The restarted nodes learn each other's tables before they learn of the job.
 #[test]
 fn seeds_that_restart_together_repeat_no_broadcast_of_a_job_that_has_left() {
-    for seed in 0..5 {
+    for (leaves_first, seed) in [true, false].into_iter().cycle().zip(0..10) {
         let options = Cluster::of(3).spare(1).seeds([0]).seed(seed);
+        let options = options.delay(Delay::constant(40 * MILLI));
         let mut cluster = options.disks(Durability::Synced).form();
         cluster.start(3);
         cluster.broadcast(3, "news", "migrate");
-        cluster.leave(3);
+        if leaves_first {
+            cluster.leave(3);
+        }
         cluster.pass(8 * SECOND);
-        cluster.pause(2);
+        if leaves_first {
+            cluster.pause(2);
+        }
         cluster.restart(0);
         cluster.restart(1);
         cluster.pass(2 * SECOND);
-        cluster.resume(2);
+        if leaves_first {
+            cluster.resume(2);
+        } else {
+            cluster.leave(3);
+        }
         cluster.pass(15 * SECOND);
         for number in 0..3 {
             assert_eq!(heard(&cluster, number), ["migrate"], "seed {seed}");

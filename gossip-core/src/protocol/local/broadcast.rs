@@ -20,6 +20,7 @@ use crate::base::key_value::{Key, MAX_VALUE, Value};
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime, millis};
 use crate::context::{Effects, Env, Members};
+use crate::model::member_log::attribute::Declared;
 use crate::model::member_log::broadcast;
 use crate::model::member_log::broadcast::{Body, BroadcastNumber};
 use crate::model::member_log::log::Log;
@@ -291,12 +292,12 @@ impl Broadcasts {
             (true, None) => ExpiryAuthority::Writer,
             (false, _) => ExpiryAuthority::Clocks,
         };
-        // A node can join others that are new too, and learn only later of a writer that has left.
-        let is_running = record.state() == MemberState::Live;
+        // A node can join others that are new too, and learn only later of an older writer.
+        let is_starting = record.state() == MemberState::Live && record.declared() != Declared::Up;
         let pending = undecided.unwrap_or(Pending {
             writer: from,
             last_delivered,
-            is_probably_new: is_running && members.is_learned && !members.is_joining(env),
+            is_probably_new: is_starting && members.is_learned && !members.is_joining(env),
         });
         self.deliver(env, members, clocks, pending, authority)
     }
