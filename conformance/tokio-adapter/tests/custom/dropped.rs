@@ -195,3 +195,46 @@ fn other_threads_see_the_end_of_a_runtime_only_after_the_leave() {
         });
     }
 }
+
+#[test]
+fn a_thread_that_uses_one_node_in_the_view_of_another_does_not_stall_their_leave() {
+    check(|config| {
+        let runtime = runtimes()[0]().enable_all().build().unwrap();
+        let other = Config::new("other", "127.0.0.1:0".parse().unwrap());
+        let (other, _) = runtime.block_on(gossip_net::tokio::spawn(other)).unwrap();
+        let (node, _) = runtime.block_on(gossip_net::tokio::spawn(config)).unwrap();
+        let written = runtime.block_on(job(node.clone()));
+        let reader = std::thread::spawn(move || {
+            while other.read(|_| node.is_running()) {
+                std::thread::yield_now();
+            }
+        });
+        drop(runtime);
+        reader.join().unwrap();
+        written
+    });
+}
+
+#[test]
+fn a_task_that_uses_a_leaving_node_does_not_block_its_peer_on_the_same_runtime() {
+    let [staying, ending] = [(); 2].map(|()| runtimes()[0]().enable_all().build().unwrap());
+    let mut config = Config::new("member", "127.0.0.1:0".parse().unwrap());
+    config.node.cluster = format!("two runtimes of {}", std::process::id());
+    let start = gossip_net::tokio::spawn(config.clone());
+    let (member, _) = staying.block_on(start).unwrap();
+    config.name = "job".into();
+    config.node.seeds = vec![member.local_addr()];
+    let (node, _) = ending.block_on(gossip_net::tokio::spawn(config)).unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            staying.block_on(async {
+                while node.is_running() {
+                    tokio::task::yield_now().await;
+                }
+            });
+        });
+        ending.block_on(job(node.clone()));
+        drop(ending);
+    });
+    assert_eq!(member.map().entries("job/").len(), KEYS);
+}

@@ -95,8 +95,8 @@ pub(crate) struct State {
     pub(crate) keeper: Option<Weak<Keeper>>,
     /// Set once the last owner or the event loop has been dropped, which makes the node leave.
     pub(crate) patience: Option<Patience>,
-    /// Whether a thread runs the node's last turns, in place of its event loop.
-    pub(crate) is_departing: bool,
+    /// Alive while a thread runs the last turns of this node, and of those that leave with it.
+    pub(crate) departure: Weak<()>,
     /// Whether a watch has found that the cluster's map has not arrived.
     is_map_awaited: bool,
     /// Whether a panic under the lock may have left the node inconsistent.
@@ -160,7 +160,7 @@ impl Host {
             has_owner: true,
             keeper: None,
             patience: None,
-            is_departing: false,
+            departure: Weak::new(),
             is_map_awaited: false,
             has_panicked: false,
             faults: Faults::default(),
@@ -266,6 +266,10 @@ impl State {
 
     pub(crate) const fn is_running(&self) -> bool {
         matches!(self.phase, Phase::Running)
+    }
+
+    fn is_departing(&self) -> bool {
+        self.departure.strong_count() > 0
     }
 
     pub(crate) const fn has_ended(&self) -> bool {
@@ -427,7 +431,7 @@ pub(crate) struct Guard<'a> {
 impl<'a> Guard<'a> {
     fn new(state: &'a PriorityLock<State>, caller: Caller) -> Self {
         let mut locked = state.lock(caller);
-        if caller == Caller::Handle && locked.is_departing && !threads::Pumping::is_active() {
+        if caller == Caller::Handle && locked.is_departing() && threads::may_await_departure() {
             locked = await_departure(state, locked);
         }
         // This follows the lock, because the exit may have begun while the thread waited for it.
@@ -444,7 +448,7 @@ impl<'a> Guard<'a> {
     }
 }
 
-/// Releases the lock until the node has ended. A caller that panics because the node is leaving
+/// Releases the lock until the departing nodes have ended. A caller that panics because the node is leaving
 /// could otherwise abort the process before a peer has the writes.
 #[cold]
 fn await_departure<'a>(
@@ -452,7 +456,7 @@ fn await_departure<'a>(
     mut state: Locked<'a, State>,
 ) -> Locked<'a, State> {
     let began = std::time::Instant::now();
-    while !state.has_ended() && began.elapsed() < MAX_DEPARTURE_WAIT {
+    while state.is_departing() && began.elapsed() < MAX_DEPARTURE_WAIT {
         drop(state);
         thread::sleep(DEPARTURE_POLL_INTERVAL);
         state = lock.lock(Caller::Handle);

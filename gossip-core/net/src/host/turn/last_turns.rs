@@ -4,6 +4,7 @@
 //! runs the turns, and polls the transports instead of waiting for a waker.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 use std::{io, thread};
@@ -14,7 +15,7 @@ use super::driver::Next;
 use super::pump::Pump;
 use crate::host::owner::{DROP_TIMEOUT, FLUSH_TIMEOUT, HAND_OVER_TIMEOUT};
 use crate::host::state::State;
-use crate::host::threads::Pumping;
+use crate::host::threads::Critical;
 
 /// The pause between two turns that found no work.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -81,9 +82,7 @@ impl Departure {
             } else {
                 Duration::ZERO
             };
-            let mut state = self.pump.driver.host.lock();
-            state.is_departing = true;
-            state.leave_within(timeout);
+            self.pump.driver.host.lock().leave_within(timeout);
         }
         let Next::Wait(wait) = self.pump.turn(&mut Context::from_waker(Waker::noop()))? else {
             return Ok(Step::End);
@@ -104,7 +103,7 @@ impl Departure {
 
     /// Closes the transport and the store, and ends the node.
     pub(super) fn finish(self) {
-        let _pumping = Pumping::begin();
+        let _critical = Critical::begin();
         let Self { pump, outcome, .. } = self;
         match outcome {
             Some(Ok(Ok(()))) if pump.driver.host.lock().has_owner => {
@@ -119,7 +118,7 @@ impl Departure {
 /// Makes the nodes leave. They take turns, so that they share one [`DROP_TIMEOUT`], and none waits
 /// for another that no longer runs.
 pub(super) fn leave_together(nodes: &mut [Departure]) {
-    let _pumping = Pumping::begin();
+    let _critical = Critical::begin();
     let began = Instant::now();
     loop {
         let turns = nodes.iter_mut().map(|it| it.advance(began.elapsed()));
@@ -135,6 +134,10 @@ pub(super) fn leave_together(nodes: &mut [Departure]) {
 
 /// Makes the nodes leave together, and ends them.
 pub(super) fn depart(mut nodes: Vec<Departure>) {
+    let departure = Arc::new(());
+    for node in &nodes {
+        node.pump.driver.host.lock().departure = Arc::downgrade(&departure);
+    }
     leave_together(&mut nodes);
     nodes.into_iter().for_each(Departure::finish);
 }
