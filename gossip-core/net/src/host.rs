@@ -147,9 +147,7 @@ impl Host {
             }
         }
         // A view cannot change the node, so its panic affects only its caller.
-        let critical = threads::Critical::begin();
-        let result = catch_unwind(AssertUnwindSafe(|| view(&state.node)));
-        drop(critical);
+        let result = threads::in_view(|| catch_unwind(AssertUnwindSafe(|| view(&state.node))));
         drop(state);
         result.unwrap_or_else(|panic| resume_unwind(panic))
     }

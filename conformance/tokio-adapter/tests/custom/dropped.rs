@@ -9,7 +9,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use conformance::suite::{Setup, Variant};
-use gossip_net::{CommandError, Config, Event, Handle, NodeId, TransportKind};
+use gossip_net::{Config, Event, Handle, NodeId, TransportKind};
 use tokio::runtime;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -170,29 +170,6 @@ fn a_node_that_is_dropped_before_it_has_joined_loses_no_write() {
         node.map().put(job, "done").unwrap();
         drop((node, events));
         assert!(member.map().get(job).is_some(), "{job}");
-    }
-}
-
-/// A thread that panics at the error could otherwise abort the process in the middle of the leave.
-#[test]
-fn other_threads_see_the_end_of_a_runtime_only_after_the_leave() {
-    for builder in runtimes() {
-        check(|config| {
-            let runtime = builder().enable_all().build().unwrap();
-            let (node, _) = runtime.block_on(gossip_net::tokio::spawn(config)).unwrap();
-            let written = runtime.block_on(job(node.clone()));
-            let writer = std::thread::spawn(move || {
-                loop {
-                    if let Err(error) = node.set("busy", "yes") {
-                        return error;
-                    }
-                    std::thread::yield_now();
-                }
-            });
-            drop(runtime);
-            assert_eq!(writer.join().unwrap(), CommandError::Stopped.into());
-            written
-        });
     }
 }
 

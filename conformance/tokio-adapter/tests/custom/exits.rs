@@ -164,6 +164,27 @@ fn a_node_that_is_stuck_does_not_keep_another_from_leaving() {
 }
 
 #[test]
+fn a_view_that_uses_another_node_does_not_keep_its_own_from_leaving() {
+    run(
+        |node, runtime| {
+            let (other, _) = gossip_mio::spawn(config("other", "other")).unwrap();
+            let (sender, is_in_view) = mpsc::channel();
+            thread::spawn(move || {
+                node.read(|_| {
+                    sender.send(()).unwrap();
+                    while other.is_running() {
+                        thread::yield_now();
+                    }
+                });
+            });
+            is_in_view.recv().unwrap();
+            mem::forget(runtime);
+        },
+        |member, _| assert_has_left(member),
+    );
+}
+
+#[test]
 fn an_exit_under_the_lock_ends_the_process() {
     run(
         |node, _runtime| node.read(|_| process::exit(EXIT_CODE)),

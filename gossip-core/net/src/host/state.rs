@@ -7,7 +7,6 @@ use std::ops::{Deref, DerefMut};
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Weak};
 use std::task::Wake;
-use std::time::Duration;
 use std::{io, thread};
 
 use gossip_core::hosting::{Effect, HostedLifecycle, HostedMap, Patience};
@@ -34,12 +33,6 @@ use crate::api::clock::Clock;
 use crate::api::durations::Durations;
 use crate::api::faults::Faults;
 use crate::api::items::NameTaken;
-
-/// How long a handle waits for a node in its last turns. The limit is for a transport or a waker
-/// that needs something that the waiting thread holds.
-const MAX_DEPARTURE_WAIT: Duration = Duration::from_secs(5);
-
-const DEPARTURE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A shared reference to a node. Unlike an `Owner`, it does not keep it running.
 #[derive(Clone, Debug)]
@@ -95,8 +88,6 @@ pub(crate) struct State {
     pub(crate) keeper: Option<Weak<Keeper>>,
     /// Set once the last owner or the event loop has been dropped, which makes the node leave.
     pub(crate) patience: Option<Patience>,
-    /// Alive while a thread runs the last turns of this node, and of those that leave with it.
-    pub(crate) departure: Weak<()>,
     /// Whether a watch has found that the cluster's map has not arrived.
     is_map_awaited: bool,
     /// Whether a panic under the lock may have left the node inconsistent.
@@ -160,7 +151,6 @@ impl Host {
             has_owner: true,
             keeper: None,
             patience: None,
-            departure: Weak::new(),
             is_map_awaited: false,
             has_panicked: false,
             faults: Faults::default(),
@@ -266,10 +256,6 @@ impl State {
 
     pub(crate) const fn is_running(&self) -> bool {
         matches!(self.phase, Phase::Running)
-    }
-
-    fn is_departing(&self) -> bool {
-        self.departure.strong_count() > 0
     }
 
     pub(crate) const fn has_ended(&self) -> bool {
@@ -431,9 +417,6 @@ pub(crate) struct Guard<'a> {
 impl<'a> Guard<'a> {
     fn new(state: &'a PriorityLock<State>, caller: Caller) -> Self {
         let mut locked = state.lock(caller);
-        if caller == Caller::Handle && locked.is_departing() && threads::may_await_departure() {
-            locked = await_departure(state, locked);
-        }
         // This follows the lock, because the exit may have begun while the thread waited for it.
         if caller == Caller::Handle && threads::is_held() {
             drop(locked);
@@ -446,22 +429,6 @@ impl<'a> Guard<'a> {
             was_panicking: thread::panicking(),
         }
     }
-}
-
-/// Releases the lock until the departing nodes have ended. A caller that panics because the node is leaving
-/// could otherwise abort the process before a peer has the writes.
-#[cold]
-fn await_departure<'a>(
-    lock: &'a PriorityLock<State>,
-    mut state: Locked<'a, State>,
-) -> Locked<'a, State> {
-    let began = std::time::Instant::now();
-    while state.is_departing() && began.elapsed() < MAX_DEPARTURE_WAIT {
-        drop(state);
-        thread::sleep(DEPARTURE_POLL_INTERVAL);
-        state = lock.lock(Caller::Handle);
-    }
-    state
 }
 
 impl Deref for Guard<'_> {

@@ -1,4 +1,5 @@
-//! Whether the current thread may be made to wait for a node that leaves, and the wait at an exit.
+//! What the current thread may do with a node: whether it runs a pump, and whether it must wait
+//! because the process is exiting.
 
 use std::cell::Cell;
 use std::sync::OnceLock;
@@ -15,37 +16,37 @@ static IS_EXITING: AtomicBool = AtomicBool::new(false);
 static NODES_ENDED: OnceLock<()> = OnceLock::new();
 
 std::thread_local! {
-    static IS_CRITICAL: Cell<bool> = const { Cell::new(false) };
+    static IS_PUMPING: Cell<bool> = const { Cell::new(false) };
+    static IS_IN_VIEW: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Marks this thread as inside a pump or a view, where the application may use or drop a handle. It
-/// holds a lock that a leave may need, so it must not wait for one. Holds the previous mark.
-pub(crate) struct Critical(bool);
+/// Marks this thread as inside a pump, where a waker or a transport may use or drop a handle. Holds
+/// the previous mark.
+pub(crate) struct Pumping(bool);
 
-impl Critical {
+impl Pumping {
     pub(crate) fn begin() -> Self {
-        Self(IS_CRITICAL.replace(true))
+        Self(IS_PUMPING.replace(true))
     }
 
     pub(crate) fn is_active() -> bool {
-        IS_CRITICAL.get()
+        IS_PUMPING.get()
     }
 }
 
-impl Drop for Critical {
+impl Drop for Pumping {
     fn drop(&mut self) {
-        IS_CRITICAL.set(self.0);
+        IS_PUMPING.set(self.0);
     }
 }
 
-/// Whether this thread may wait while the nodes of a runtime leave. Their peers may need the threads
-/// of another runtime.
-pub(crate) fn may_await_departure() -> bool {
-    #[cfg(feature = "tokio")]
-    if tokio::runtime::Handle::try_current().is_ok() {
-        return false;
-    }
-    !Critical::is_active()
+/// Runs a view, which must not unwind. An exit does not hold the thread meanwhile, because it has
+/// the lock of a node that must leave.
+pub(crate) fn in_view<R>(view: impl FnOnce() -> R) -> R {
+    let was_in_view = IS_IN_VIEW.replace(true);
+    let result = view();
+    IS_IN_VIEW.set(was_in_view);
+    result
 }
 
 /// Runs `end_nodes` on the exiting thread, while the application's other threads are held.
@@ -54,7 +55,7 @@ pub(crate) fn may_await_departure() -> bool {
 /// panic or abort the process.
 pub(crate) fn hold_others_during(end_nodes: impl FnOnce()) {
     // Later exit handlers on this thread must not be held either.
-    IS_CRITICAL.set(true);
+    IS_PUMPING.set(true);
     IS_EXITING.store(true, SeqCst);
     end_nodes();
     NODES_ENDED.get_or_init(|| ());
@@ -62,7 +63,7 @@ pub(crate) fn hold_others_during(end_nodes: impl FnOnce()) {
 
 /// Whether this thread must call [`await_exit`] before it uses a node.
 pub(crate) fn is_held() -> bool {
-    IS_EXITING.load(SeqCst) && !Critical::is_active()
+    IS_EXITING.load(SeqCst) && !Pumping::is_active() && !IS_IN_VIEW.get()
 }
 
 /// Blocks until the process should have ended.

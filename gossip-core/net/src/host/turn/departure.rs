@@ -1,7 +1,7 @@
 //! The leave of a node whose last handle or whose event loop is dropped.
 
 use std::io;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::task::Context;
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use super::slot::Slot;
 use crate::host::owner::DROP_TIMEOUT;
 use crate::host::park::block_on;
 use crate::host::state::Host;
-use crate::host::threads::Critical;
+use crate::host::threads::Pumping;
 
 /// Whether a node's clock advances while a thread blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ impl SharedPump {
     /// # Errors
     /// As [`Pump::turn`].
     pub(crate) fn turn(&mut self, cx: &mut Context<'_>) -> io::Result<Next> {
-        let _critical = Critical::begin();
+        let _pumping = Pumping::begin();
         match &mut *self.slot.lock() {
             Some(pump) => pump.turn(cx),
             None => Ok(Next::Exit),
@@ -80,7 +80,7 @@ impl SharedPump {
 
     /// As [`Pump::finish`].
     pub(crate) fn finish(self, outcome: io::Result<()>) {
-        let _critical = Critical::begin();
+        let _pumping = Pumping::begin();
         let pump = self.slot.lock().take();
         if let Some(pump) = pump {
             pump.finish(outcome);
@@ -91,7 +91,7 @@ impl SharedPump {
     fn slots_of_runtime(&self) -> Vec<Arc<Slot>> {
         let runtime = self.slot.runtime.get();
         // Inside a pump, this thread may hold the lock of one of them.
-        if runtime.is_none() || self.timing == Timing::Virtual || Critical::is_active() {
+        if runtime.is_none() || self.timing == Timing::Virtual || Pumping::is_active() {
             return Vec::new();
         }
         let mut slots = Slot::registered();
@@ -102,22 +102,14 @@ impl SharedPump {
 
 impl Drop for SharedPump {
     fn drop(&mut self) {
-        // Several workers drop the tasks of a runtime. The first takes the pumps of all.
-        static TAKING: Mutex<()> = Mutex::new(());
-        let others = self.slots_of_runtime();
-        let is_in_runtime = !others.is_empty() && self.slot.lock().is_some();
-        let taking = is_in_runtime.then(|| TAKING.lock());
         let Some(pump) = self.slot.take() else {
-            drop(taking);
             // After a panic in a turn, dropping the pump stops the node as in a crash.
             let pump = self.slot.lock().take();
             return drop(pump);
         };
-        let mut pumps = vec![pump];
-        pumps.extend(others.iter().filter_map(|it| it.take()));
-        drop(taking);
+        let others = self.slots_of_runtime();
         let mut nodes = Vec::new();
-        for mut pump in pumps {
+        for mut pump in std::iter::once(pump).chain(others.iter().filter_map(|it| it.take())) {
             // A custom transport may depend on the runtime that is ending.
             let turns = if self.timing == Timing::Real && pump.transport.detach_from_reactor() {
                 LastTurns::AwaitConfirmation
@@ -141,7 +133,7 @@ pub(crate) struct Takeover {
 
 impl Drop for Takeover {
     fn drop(&mut self) {
-        if Critical::is_active() {
+        if Pumping::is_active() {
             return;
         }
         // A node that was shut down has crashed, and nothing waits for it.

@@ -12,7 +12,7 @@ use super::last_turns::{Departure, LastTurns, leave_together};
 use super::slot::Slot;
 use crate::host::owner::{DROP_TIMEOUT, FLUSH_TIMEOUT};
 use crate::host::park::block_on;
-use crate::host::threads::{Critical, hold_others_during};
+use crate::host::threads::{Pumping, hold_others_during};
 use crate::logging;
 
 /// How long the exit waits for the stores to close. A disk that hangs must not keep the process.
@@ -59,7 +59,7 @@ fn end_nodes(slots: Vec<Arc<Slot>>) {
 
 /// Makes a node leave, calls `on_left`, and closes its store.
 fn end_node(slot: &Slot, on_left: impl Fn()) {
-    let _critical = Critical::begin();
+    let _pumping = Pumping::begin();
     let mut state = slot.host.lock();
     // A node that was shut down has crashed, and nothing waits for it.
     if !state.is_running() && state.patience.is_none() {

@@ -4,7 +4,6 @@
 //! runs the turns, and polls the transports instead of waiting for a waker.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 use std::{io, thread};
@@ -15,7 +14,7 @@ use super::driver::Next;
 use super::pump::Pump;
 use crate::host::owner::{DROP_TIMEOUT, FLUSH_TIMEOUT, HAND_OVER_TIMEOUT};
 use crate::host::state::State;
-use crate::host::threads::Critical;
+use crate::host::threads::Pumping;
 
 /// The pause between two turns that found no work.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -103,7 +102,7 @@ impl Departure {
 
     /// Closes the transport and the store, and ends the node.
     pub(super) fn finish(self) {
-        let _critical = Critical::begin();
+        let _pumping = Pumping::begin();
         let Self { pump, outcome, .. } = self;
         match outcome {
             Some(Ok(Ok(()))) if pump.driver.host.lock().has_owner => {
@@ -118,7 +117,7 @@ impl Departure {
 /// Makes the nodes leave. They take turns, so that they share one [`DROP_TIMEOUT`], and none waits
 /// for another that no longer runs.
 pub(super) fn leave_together(nodes: &mut [Departure]) {
-    let _critical = Critical::begin();
+    let _pumping = Pumping::begin();
     let began = Instant::now();
     loop {
         let turns = nodes.iter_mut().map(|it| it.advance(began.elapsed()));
@@ -134,10 +133,6 @@ pub(super) fn leave_together(nodes: &mut [Departure]) {
 
 /// Makes the nodes leave together, and ends them.
 pub(super) fn depart(mut nodes: Vec<Departure>) {
-    let departure = Arc::new(());
-    for node in &nodes {
-        node.pump.driver.host.lock().departure = Arc::downgrade(&departure);
-    }
     leave_together(&mut nodes);
     nodes.into_iter().for_each(Departure::finish);
 }
