@@ -237,21 +237,6 @@ fn a_log_entry_that_wall_clocks_let_through_repeats_no_later_broadcast() {
 }
 
 #[test]
-fn a_job_with_a_slow_clock_is_heard_by_a_process_that_has_just_started() {
-    for ahead_ms in [-5000, -20_000] {
-        let mut cluster = Cluster::of(3).spare(1).seeds([0]).form();
-        cluster.set_clock(3, ahead_ms);
-        cluster.restart(2);
-        cluster.pass(3 * SECOND);
-        cluster.start(3);
-        cluster.broadcast(3, "news", "purge");
-        cluster.leave(3);
-        cluster.pass(10 * SECOND);
-        assert_eq!(heard(&cluster, 2), ["purge"], "{ahead_ms}");
-    }
-}
-
-#[test]
 fn a_restart_repeats_no_broadcast_of_a_job_that_leaves_before_or_after_it() {
     for restarted in [0, 2] {
         for leaves_first in [true, false] {

@@ -357,11 +357,6 @@ impl ClockSkew {
         self.samples.is_any_known(env.now, env.clock.wall(env.now))
     }
 
-    /// Whether this node has a sample of one peer's clock.
-    pub(crate) fn has_sample_of(&self, peer: NodeId) -> bool {
-        self.samples.has(peer)
-    }
-
     /// Whether the local clock deviates from that of any sampled peer.
     pub(crate) fn has_skewed_sample(&self, env: &Env) -> bool {
         let wall = env.clock.wall(env.now);

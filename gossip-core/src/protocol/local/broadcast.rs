@@ -20,7 +20,6 @@ use crate::base::key_value::{Key, MAX_VALUE, Value};
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime, millis};
 use crate::context::{Effects, Env, Members};
-use crate::model::member_log::attribute::Declared;
 use crate::model::member_log::broadcast;
 use crate::model::member_log::broadcast::{Body, BroadcastNumber};
 use crate::model::member_log::log::Log;
@@ -48,21 +47,12 @@ pub(crate) struct Broadcasts {
     /// writer's log. This prevents duplicates if the process rewrites its broadcasts after clocks
     /// were set back.
     delivered_ahead: Bounded<(NodeId, BroadcastNumber), MAX_DELIVERY_POSITIONS>,
-    /// Writers whose broadcasts look expired or older than this process. Those broadcasts are
-    /// dropped once a peer's clock is known and the writer has left or was removed.
-    undecided: Vec<Pending>,
+    /// Writers whose broadcasts look expired or older than this process, each with the last one
+    /// delivered. Those broadcasts are dropped once a peer's clock is known and the writer has left
+    /// or was removed.
+    undecided: Vec<(NodeId, BroadcastNumber)>,
     /// Whether their last review included a peer's clock.
     knew_peer_clock: bool,
-}
-
-/// The broadcasts in a writer's log that have not been delivered.
-#[derive(Clone, Copy, Debug)]
-struct Pending {
-    writer: NodeId,
-    last_delivered: BroadcastNumber,
-    /// Whether they arrived after this node had joined, and the writer's clock has been unknown
-    /// since. If they seem older than this process, that clock is probably behind.
-    is_probably_new: bool,
 }
 
 /// What decides whether the broadcasts in a log have expired.
@@ -177,13 +167,9 @@ impl Broadcasts {
     #[cfg(feature = "broadcast-channel")]
     pub(crate) fn position(&self, member: NodeId, log: &Log) -> BroadcastNumber {
         let is_known = log.frontier() > 0 && log.removed_at().is_none();
-        let undecided = self
-            .undecided
-            .iter()
-            .map(|it| (it.writer, it.last_delivered));
-        let mut remembered = undecided.chain(self.delivered_ahead.iter().copied());
+        let mut remembered = self.undecided.iter().chain(self.delivered_ahead.iter());
         let remembered = remembered.find(|(id, _)| *id == member && is_known);
-        remembered.map_or_else(|| broadcast::latest(log.entries()), |(_, last)| last)
+        remembered.map_or_else(|| broadcast::latest(log.entries()), |(_, last)| *last)
     }
 
     fn since(&mut self, env: &Env) -> Generation {
@@ -285,21 +271,15 @@ impl Broadcasts {
         // A live writer expires its own broadcasts, so clocks need not. A newly learned member may
         // have died long ago.
         let writer_decides = record.state() == MemberState::Live && old.frontier() > 0;
-        let undecided = self.undecided.iter().position(|it| it.writer == from);
+        let undecided = self.undecided.iter().position(|(id, _)| *id == from);
         let undecided = undecided.map(|at| self.undecided.swap_remove(at));
         let authority = match (writer_decides, undecided) {
             (true, Some(_)) => ExpiryAuthority::WriterAfter(last_delivered),
             (true, None) => ExpiryAuthority::Writer,
             (false, _) => ExpiryAuthority::Clocks,
         };
-        // A node can join others that are new too, and learn only later of an older writer.
-        let is_starting = record.state() == MemberState::Live && record.declared() != Declared::Up;
-        let pending = undecided.unwrap_or(Pending {
-            writer: from,
-            last_delivered,
-            is_probably_new: is_starting && members.is_learned && !members.is_joining(env),
-        });
-        self.deliver(env, members, clocks, pending, authority)
+        let position = undecided.unwrap_or((from, last_delivered));
+        self.deliver(env, members, clocks, position, authority)
     }
 
     /// Retries the broadcasts that were held back because they looked expired. They are delivered
@@ -311,51 +291,44 @@ impl Broadcasts {
         clocks: &ClockSkew,
     ) -> Vec<(NodeId, Vec<Event>)> {
         let mut released = Vec::new();
-        for pending in core::mem::take(&mut self.undecided) {
+        for position in core::mem::take(&mut self.undecided) {
             // Otherwise any slow clock could release the old broadcasts of a crashed writer.
-            let state = members.table.get(pending.writer).map(Record::state);
+            let state = members.table.get(position.0).map(Record::state);
             if state == Some(MemberState::Down) && self.knew_peer_clock {
-                self.undecided.push(pending);
+                self.undecided.push(position);
                 continue;
             }
-            let events = self.deliver(env, members, clocks, pending, ExpiryAuthority::Clocks);
+            let events = self.deliver(env, members, clocks, position, ExpiryAuthority::Clocks);
             if !events.is_empty() {
-                released.push((pending.writer, events));
+                released.push((position.0, events));
             }
         }
         self.knew_peer_clock = !self.undecided.is_empty() && clocks.knows_peer_clock(env);
         released
     }
 
-    /// The events for a writer's unexpired broadcasts that are pending.
+    /// The events for a writer's unexpired broadcasts that follow `last_delivered`.
     fn deliver(
         &mut self,
         env: &Env,
         members: &Members,
         clocks: &ClockSkew,
-        mut pending: Pending,
+        (from, last_delivered): (NodeId, BroadcastNumber),
         authority: ExpiryAuthority,
     ) -> Vec<Event> {
-        let from = pending.writer;
         let Some(record) = members.table.get(from) else {
             return Vec::new();
         };
         let mut has_skipped = false;
         // Under clock skew, delivering an old broadcast is preferred to skipping a new one.
         let [earliest, _] = clocks.range(env);
-        pending.is_probably_new &= !clocks.has_sample_of(from);
-        // The clock of a writer that has left will never be known.
-        let before_start = if pending.is_probably_new && record.state() == MemberState::Left {
-            0
-        } else {
-            last_before_start(env, record.log(), earliest)
-        };
+        let before_start = last_before_start(env, record.log(), earliest);
         let events = held(record).filter_map(|(body, broadcast)| {
             let is_up_to = |last: BroadcastNumber| {
                 broadcast.incarnation_start == last.incarnation_start
                     && broadcast.number <= last.number
             };
-            let known = is_up_to(pending.last_delivered);
+            let known = is_up_to(last_delivered);
             let clocks_decide = match authority {
                 ExpiryAuthority::Writer => false,
                 ExpiryAuthority::Clocks => true,
@@ -385,7 +358,7 @@ impl Broadcasts {
         let is_doubtful = || may_run || !clocks.knows_peer_clock(env);
         // Once a later broadcast is delivered, the skipped ones would be out of order.
         if has_skipped && events.is_empty() && is_doubtful() {
-            self.undecided.push(pending);
+            self.undecided.push((from, last_delivered));
         }
         events
     }
