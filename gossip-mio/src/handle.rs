@@ -162,6 +162,21 @@ impl Handle {
         complete(self.0.call(topic, key, payload, timeout))
     }
 
+    /// The blocking form of [`gossip_net::Handle::call_any`].
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn call_any(
+        &self,
+        topic: impl AsRef<str>,
+        key: impl AsRef<[u8]>,
+        owners: usize,
+        payload: impl Into<Vec<u8>>,
+        timeout: Duration,
+    ) -> Result<Value, RequestError> {
+        complete(self.0.call_any(topic, key, owners, payload, timeout))
+    }
+
     /// The blocking form of [`gossip_net::Handle::call_json`].
     ///
     /// # Errors

@@ -38,7 +38,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use gossip_core::hosting::{HostedLifecycle, HostedMap, HostedRequests};
+use gossip_core::hosting::{HostedLifecycle, HostedMap};
 use gossip_core::{Command, CommandError, Key, Node};
 use owner::Owner;
 use platform::{Network, Storage};
@@ -69,14 +69,14 @@ pub(crate) fn start(
         Some(store) => config.restore(local, random, wall, store.drain_records())?,
         None => config.node(local, random, wall)?,
     };
-    let (clock, mut router) = (
+    let (clock, router) = (
         NodeClock {
             source: clock,
             origin,
         },
         Router::new(&random),
     );
-    offers::withdraw_restored(&mut node, &mut router);
+    offers::withdraw_restored(&mut node);
     let host = Host::new(node, network, store.map(Arc::from), local, clock, router);
     let owner = Owner::new(host.clone());
     Ok((owner.clone(), EventStream::new(owner), Driver::new(host)))
@@ -91,13 +91,7 @@ impl Host {
     pub(crate) fn command(&self, command: Command) -> Result<(), CommandError> {
         offers::check_command(&command)?;
         let is_answer = matches!(command, Command::Answer { .. });
-        let mut state = self.lock();
-        match command {
-            Command::Answer { token, payload } if state.node.is_own_token(token) => {
-                state.answer_own(token, payload)?;
-            }
-            command => state.command(command)?,
-        }
+        self.lock().command(command)?;
         if is_answer {
             self.request_counts.on_served();
         }

@@ -114,7 +114,8 @@ pub enum Command {
         /// The topic.
         #[cfg_attr(feature = "serde", serde(rename = "topic"))]
         name: Key,
-        /// The request payload.
+        /// The request payload. If `targets` names one member, it may have up to
+        /// [`max_value`](crate::Config::max_value) bytes, and so may the answer.
         payload: Value,
         /// How long to wait for answers, at most one minute. Two seconds are enough if the targets
         /// answer immediately.
@@ -122,8 +123,9 @@ pub enum Command {
         timeout: Duration,
     },
     /// Answers a query from another member. An empty answer is the cheapest: the requester receives
-    /// 16 bytes. One that exceeds `Node::max_answer` is rejected, and the requester stops waiting
-    /// for this node.
+    /// 16 bytes. One that exceeds `Node::max_answer` is rejected, unless the query has only this
+    /// target and the answer is within [`max_value`](crate::Config::max_value). The requester then
+    /// stops waiting for this node.
     Answer {
         /// The token from [`Event::Query`](crate::Event::Query).
         token: AnswerToken,
@@ -482,6 +484,22 @@ pub(crate) fn check_small(key: Option<&Key>, value: Option<&Value>) -> Result<()
     }
 }
 
+/// Checks the timeout of a query or an acknowledged message.
+///
+/// # Errors
+/// [`CommandError::TimeoutTooLong`].
+#[cfg(any(feature = "queries", feature = "messages"))]
+#[cfg_attr(
+    not(feature = "unstable-hosting"),
+    allow(unreachable_pub, reason = "exported by `hosting`")
+)]
+pub fn check_timeout(timeout: Duration) -> Result<(), CommandError> {
+    if timeout > crate::base::query_id::MAX_QUERY_TIMEOUT {
+        return Err(CommandError::TimeoutTooLong { timeout });
+    }
+    Ok(())
+}
+
 impl CommandError {
     /// The remedy for [`Self::MissingCapability`], which the agent reports in a field of its own.
     #[doc(hidden)]
@@ -498,7 +516,7 @@ impl CommandError {
 /// A broadcast shares [`MAX_VALUE`] with a header of varying size, and no setting raises that.
 const fn entry_remedy(limit: usize) -> &'static str {
     match MAX_VALUE.saturating_sub(limit) {
-        12..=21 => "put the data in the shared map",
+        12..=21 => "use a request to one member or the shared map",
         _ => "raise max_datagram on every node",
     }
 }
@@ -590,6 +608,13 @@ pub enum CommandError {
         "this node has too many open queries (at most {MAX_QUERIES} per member, and as many to groups): wait until one is done"
     )]
     TooManyQueries,
+    /// The timeout of a query, a request or an acknowledged message exceeds one minute.
+    #[error("the timeout of {timeout:?} is over the limit of 60s: shorten it")]
+    #[non_exhaustive]
+    TimeoutTooLong {
+        /// The timeout.
+        timeout: Duration,
+    },
     /// An open query of this node has this id.
     #[cfg(feature = "queries")]
     #[error("query {} is still open: use another id", .0.0)]
@@ -640,7 +665,8 @@ pub enum CommandError {
         /// The limit, in bytes.
         limit: usize,
     },
-    /// A map value is larger than [`Config::max_value`](crate::Config::max_value).
+    /// A map value, a request or an answer is larger than
+    /// [`Config::max_value`](crate::Config::max_value).
     #[error(
         "the value is {size} bytes long, over the limit of {limit}: shorten it, or raise max_value"
     )]
@@ -660,7 +686,7 @@ pub enum CommandError {
     },
     /// An attribute value or a payload is larger than [`MAX_VALUE`].
     #[error(
-        "the attribute value or payload is {size} bytes long: shorten it to at most {MAX_VALUE}, or put the data in the shared map"
+        "the attribute value or payload is {size} bytes long: shorten it to at most {MAX_VALUE}, or use a request to one member or the shared map"
     )]
     #[non_exhaustive]
     PayloadTooLarge {

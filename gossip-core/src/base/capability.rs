@@ -30,6 +30,8 @@ pub enum Capability {
     BroadcastChannel,
     /// The member runs release 0.12.0 or later. Nodes refuse to work with an older one.
     Protocol,
+    /// The member receives requests and answers that exceed a datagram.
+    LargeRequests,
 }
 
 /// The protocol level of a node with a map. Raise it with each change that a peer must know about.
@@ -57,6 +59,8 @@ pub(crate) const FLOWS_BIT: u8 = 0x80;
 const CHECKS_BIT: u8 = 0x02;
 /// Set with [`MAP_BIT`]. Release 0.12.0 refuses a member that has a map without it.
 const SUPPORTED_BIT: u8 = 0x10;
+/// The member knows `Request` and `QueryProgress`. With [`FLOWS_BIT`], it also knows their parts.
+const REQUESTS_BIT: u8 = 0x20;
 /// The member's settings allow compression.
 #[cfg(feature = "compression")]
 const COMPRESSION_BIT: u8 = 0x40;
@@ -78,6 +82,12 @@ fn level(set: &[u8]) -> u8 {
 #[cfg(feature = "map")]
 pub(crate) fn has_expiring_folds(set: &[u8]) -> bool {
     level(set) >= 2
+}
+
+/// Whether a member with this advertised set knows `Request` (rule Q4b).
+#[cfg(feature = "queries")]
+pub(crate) fn knows_requests(set: &[u8]) -> bool {
+    has_bit(set, 1, REQUESTS_BIT)
 }
 
 /// Whether a member with this advertised set takes part in compression (rule W12a).
@@ -122,9 +132,10 @@ impl Capability {
         Self::Map,
         Self::BroadcastChannel,
         Self::Protocol,
+        Self::LargeRequests,
     ];
 
-    /// Whether this build supports it.
+    /// Whether this build sets its flag.
     const fn is_built(self) -> bool {
         match self {
             Self::Messages => cfg!(feature = "messages"),
@@ -132,6 +143,7 @@ impl Capability {
             Self::Map => cfg!(feature = "map"),
             Self::BroadcastChannel => cfg!(feature = "broadcast-channel"),
             Self::Protocol => true,
+            Self::LargeRequests => cfg!(feature = "queries"),
         }
     }
 
@@ -143,6 +155,7 @@ impl Capability {
             Self::Map => has_bit(set, 0, MAP_BIT),
             Self::BroadcastChannel => has_bit(set, 0, CHANNEL_BIT),
             Self::Protocol => level(set) >= MIN_PROTOCOL_LEVEL,
+            Self::LargeRequests => has_bit(set, 1, REQUESTS_BIT) && has_bit(set, 0, FLOWS_BIT),
         }
     }
 
@@ -157,6 +170,9 @@ impl Capability {
                 "build it with the `broadcast-channel` feature, or send fewer broadcasts"
             }
             Self::Protocol => "upgrade it to 0.12.0 first",
+            Self::LargeRequests => {
+                "upgrade it to 0.13.0 with the `queries` and `map` features, or send at most 1024 bytes"
+            }
         }
     }
 
@@ -169,6 +185,9 @@ impl Capability {
         }
         if has(Self::QueryRefusals) {
             first |= QUERIES_BIT;
+        }
+        if has(Self::QueryRefusals) && has(Self::LargeRequests) {
+            second |= REQUESTS_BIT;
         }
         if has(Self::BroadcastChannel) {
             first |= CHANNEL_BIT;
@@ -203,6 +222,7 @@ impl fmt::Display for Capability {
             Self::Map => "the shared map",
             Self::BroadcastChannel => "the broadcast channel",
             Self::Protocol => "the protocol of 0.12.0 and later",
+            Self::LargeRequests => "large requests",
         })
     }
 }
@@ -221,7 +241,12 @@ pub struct MemberName {
 }
 
 impl MemberName {
-    #[cfg(any(test, feature = "messages", feature = "broadcast-channel"))]
+    #[cfg(any(
+        test,
+        feature = "queries",
+        feature = "messages",
+        feature = "broadcast-channel"
+    ))]
     pub(crate) fn new(name: &str) -> Self {
         let (kept, _) = name.split_at(name.floor_char_boundary(MEMBER_NAME_BYTES));
         let mut bytes = [0; MEMBER_NAME_BYTES];

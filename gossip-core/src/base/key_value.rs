@@ -13,8 +13,8 @@ use core::hash::{Hash, Hasher};
 pub const MAX_KEY: usize = 64;
 
 /// The maximum length in bytes of an attribute value or a payload. With its key and framing, it
-/// fits a 1400-byte datagram, which avoids IP fragmentation. Map values may be larger: see
-/// [`MAX_MAP_VALUE`].
+/// fits a 1400-byte datagram, which avoids IP fragmentation. Map values, and requests to one member
+/// and their answers, may be larger: see [`MAX_MAP_VALUE`].
 pub const MAX_VALUE: usize = 1024;
 
 /// The start of the attributes by which a host offers topics. The value is its weight.
@@ -28,7 +28,7 @@ pub const OFFER_PREFIX: &str = "gossip/serves/";
 /// The maximum length of a map key in bytes.
 pub const MAX_MAP_KEY: usize = 512;
 
-/// The maximum length of a map value in bytes.
+/// The maximum length in bytes of a map value, and of a request to one member or its answer.
 pub const MAX_MAP_VALUE: usize = 1 << 20;
 
 /// An attribute key, map key or topic: 1 to [`MAX_MAP_KEY`] bytes of UTF-8 without control
@@ -163,8 +163,8 @@ pub enum KeyError {
     Control,
 }
 
-/// An attribute value, map value or payload: up to [`MAX_MAP_VALUE`] opaque bytes. Commands reject
-/// an attribute value or a payload of more than [`MAX_VALUE`] bytes.
+/// An attribute value, map value or payload: up to [`MAX_MAP_VALUE`] opaque bytes. Only the map, a
+/// request to one member and its answer take more than [`MAX_VALUE`] bytes.
 ///
 /// Clones of a value larger than [`MAX_VALUE`] share its bytes.
 ///
@@ -320,7 +320,7 @@ impl fmt::Debug for Value {
 /// A value has too many bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the value is {0} bytes long: shorten it to at most {MAX_VALUE}, or {MAX_MAP_VALUE} in the map"
+    "the value is {0} bytes long: shorten it to at most {MAX_MAP_VALUE} in the map, a request or an answer, and to {MAX_VALUE} elsewhere"
 )]
 pub struct ValueError(pub usize);
 

@@ -9,17 +9,15 @@ use serde::{Deserialize, Serialize};
 /// queries, with any number of targets, share one more limit of this size. While 2,048 queries are
 /// open in total, each limit is 32.
 ///
-/// To send more, wait for a [`QueryDone`](crate::Event::QueryDone). A handle's `request` does so
-/// itself.
+/// To send more, wait for a [`QueryDone`](crate::Event::QueryDone).
+///
+/// A handle's `request` and `call` have a limit of this size for each member and topic, and wait for
+/// a slot. They count only until the member's application has taken them.
 pub const MAX_QUERIES: usize = 256;
 
-/// The maximum [`timeout`](crate::Command::Query::timeout). Longer ones are clamped to it.
-#[cfg(feature = "queries")]
-#[cfg_attr(
-    not(feature = "unstable-hosting"),
-    allow(unreachable_pub, reason = "exported by `hosting`")
-)]
-pub const MAX_QUERY_TIMEOUT: core::time::Duration = core::time::Duration::from_mins(1);
+/// The maximum timeout of a query or an acknowledged message.
+#[cfg(any(feature = "queries", feature = "messages"))]
+pub(crate) const MAX_QUERY_TIMEOUT: core::time::Duration = core::time::Duration::from_mins(1);
 
 /// An id that the application assigns to a query, to match its events. It must be unique among the
 /// node's open queries.
@@ -114,6 +112,17 @@ pub enum Targets {
     },
 }
 
+impl Targets {
+    /// The member, if exactly one is named.
+    #[cfg(feature = "queries")]
+    pub(crate) fn only_member(&self) -> Option<NodeId> {
+        match self {
+            Self::Members(ids) if ids.len() == 1 => ids.first().copied(),
+            Self::All | Self::Members(_) | Self::Showing { .. } => None,
+        }
+    }
+}
+
 /// Identifies an incoming query. Pass it to [`Command::Answer`](crate::Command::Answer).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AnswerToken {
@@ -125,6 +134,18 @@ pub struct AnswerToken {
 /// node can answer in its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Ticket(pub(crate) [u8; TICKET_BYTES]);
+
+/// Identifies a large payload among those for one peer.
+#[cfg(any(feature = "map", feature = "queries"))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(
+    not(all(feature = "map", feature = "queries")),
+    allow(dead_code, reason = "large payloads need both features")
+)]
+pub(crate) enum PayloadId {
+    Request(Ticket),
+    Answer(Ticket),
+}
 
 /// The length of a [`Ticket`]. Every heartbeat is longer, so the length identifies an empty answer.
 pub(crate) const TICKET_BYTES: usize = 6;

@@ -141,6 +141,26 @@ impl Env {
         self.max_datagram().saturating_sub(ENTRY_OVERHEAD_BYTES)
     }
 
+    /// Checks that a payload fits one datagram, with its topic if it has one.
+    ///
+    /// # Errors
+    /// The error states the lower of the two limits.
+    #[cfg(any(feature = "queries", feature = "messages"))]
+    pub(crate) fn check_datagram_size(
+        &self,
+        topic: Option<&crate::base::key_value::Key>,
+        payload: &crate::base::key_value::Value,
+    ) -> Result<(), crate::api::command::CommandError> {
+        let topic_bytes = topic.map_or(0, |it| it.as_str().len());
+        let size = topic_bytes.saturating_add(payload.len());
+        let limit = self.max_entry_bytes();
+        let is_lower = limit.saturating_sub(topic_bytes) < crate::base::key_value::MAX_VALUE;
+        if size > limit && is_lower {
+            return Err(crate::api::command::CommandError::EntryTooLarge { size, limit });
+        }
+        crate::api::command::check_small(topic, Some(payload))
+    }
+
     /// A number of intervals for a timeout that has to outlast the queues of a link, which do not
     /// shrink with the interval: each counts as at least a second.
     #[cfg(feature = "map")]

@@ -15,7 +15,7 @@ use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
 #[cfg(feature = "queries")]
-use crate::base::query_id::Ticket;
+use crate::base::query_id::{PayloadId, Ticket};
 #[cfg(any(feature = "map", feature = "broadcast-channel"))]
 use crate::base::time::Instant;
 use crate::model::membership::Region;
@@ -483,6 +483,12 @@ pub(crate) enum QueryOutgoing {
         ticket: Ticket,
         response: QueryResponse,
     },
+    /// A large request or answer, which a flow delivers.
+    #[cfg_attr(
+        not(feature = "map"),
+        allow(dead_code, reason = "flows come with the map")
+    )]
+    Parts { to: Receiver, id: PayloadId },
 }
 
 #[cfg(feature = "queries")]
@@ -494,6 +500,7 @@ pub(crate) enum QueryResponse {
     },
     Refusal,
     Failure(crate::wire::message::FailureCause),
+    Progress(crate::wire::request::Progress),
 }
 
 #[cfg(feature = "queries")]
@@ -503,6 +510,7 @@ impl QueryOutgoing {
         match self {
             Self::Ask { to, .. } => Receiver::Member(*to),
             Self::Response { to, requester, .. } => Receiver::Peer(*to, *requester),
+            Self::Parts { to, .. } => *to,
         }
     }
 }

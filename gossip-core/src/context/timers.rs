@@ -49,6 +49,8 @@ pub(crate) enum Timer {
     Relocation,
     /// The next query requests are due, or a query times out.
     Query,
+    /// An incoming request that is still unread has to be refused.
+    Refusal,
     /// Direct messages are due to be sent, or one times out.
     Message,
     /// The broadcast channel has a push, a delivery, a request or an advertisement due.
@@ -63,7 +65,7 @@ pub(crate) enum Timer {
     Flush,
 }
 
-const TIMER_COUNT: usize = 26;
+const TIMER_COUNT: usize = 27;
 
 impl Timer {
     /// All timers, in the order in which those due at the same time run.
@@ -88,6 +90,7 @@ impl Timer {
         Self::Repair,
         Self::Relocation,
         Self::Query,
+        Self::Refusal,
         Self::Message,
         Self::Broadcasts,
         Self::Confirm,

@@ -321,25 +321,16 @@ impl Node {
     }
 }
 
-/// Checks the size of an attribute, topic or payload. `SetMany` and queries check their own.
+/// Checks the size of an attribute or a topic. `SetMany` and queries check their own, and each kind
+/// of payload has its own limit.
 fn check_sizes(command: &Command) -> Result<(), CommandError> {
     match command {
-        Command::Set { key, value }
-        | Command::Broadcast {
-            name: key,
-            payload: value,
-        }
-        | Command::Send {
-            topic: key,
-            payload: value,
-            ..
-        }
-        | Command::SendAcked {
-            topic: key,
-            payload: value,
-            ..
-        } => check_small(Some(key), Some(value)),
-        Command::Unset { key } | Command::Watch { key } => check_small(Some(key), None),
+        Command::Set { key, value } => check_small(Some(key), Some(value)),
+        Command::Broadcast { name: key, .. }
+        | Command::Send { topic: key, .. }
+        | Command::SendAcked { topic: key, .. }
+        | Command::Unset { key }
+        | Command::Watch { key } => check_small(Some(key), None),
         _ => Ok(()),
     }
 }

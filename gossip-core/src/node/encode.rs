@@ -110,6 +110,11 @@ impl Node {
             if process.is_some_and(|it| self.is_withheld_from(it)) {
                 continue;
             }
+            #[cfg(all(feature = "map", feature = "queries"))]
+            if let Outgoing::Query(QueryOutgoing::Parts { id, .. }) = message {
+                self.begin_call(now, receiver, process, id);
+                continue;
+            }
             if matches!(message, Outgoing::Syn { .. }) {
                 self.trust.on_syn_sent(to);
             }

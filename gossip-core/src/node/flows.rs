@@ -115,10 +115,17 @@ impl Node {
 
     /// Encodes the body of the next datagram that a flow may send.
     pub(super) fn poll_flows(&mut self, now: Instant, buffer: &mut [u8]) -> Option<Body> {
-        if self.flows.len() == 0 || self.local.has_left() {
+        if self.local.has_left() {
             return None;
         }
-        for _ in 0..self.flows.len() {
+        #[cfg(feature = "queries")]
+        self.flows.start_calls(now, &self.env, &mut self.effects);
+        if self.flows.len() == 0 {
+            return None;
+        }
+        let mut turns = self.flows.len();
+        while turns > 0 {
+            turns = turns.saturating_sub(1);
             let Some(flow) = self.flows.rotate().filter(|flow| flow.is_open(now)) else {
                 continue;
             };
@@ -141,18 +148,37 @@ impl Node {
             let Some((head, payload)) = flow.poll_send(now, self.env.lateness.get()) else {
                 continue;
             };
-            let (sender, message) = payload.split_at_checked(SENDER_BYTES)?;
-            let (start, rest) = space.buffer.split_at_mut_checked(sender.len())?;
-            start.copy_from_slice(sender);
-            Writer::new(rest).put(&Message::Flow(head));
-            let len = payload.len().saturating_add(FLOW_HEADER_BYTES);
-            let start = sender.len().saturating_add(FLOW_HEADER_BYTES);
-            let Some(rest) = space.buffer.get_mut(start..len) else {
+            let mut writer = Writer::new(space.buffer);
+            writer.put(&(self.env.sender(), Message::Flow(head)));
+            let start = writer.len();
+            let buffer = space.buffer.get_mut(start..)?;
+            let written = match payload.lane {
+                #[cfg(feature = "queries")]
+                Lane::Call(part) => {
+                    let (env, members) = (&self.env, &self.members);
+                    let written = self
+                        .queries
+                        .write_part(now, env, members, peer, part, buffer);
+                    if written.is_none() {
+                        flow.stop_call(part.id);
+                        // This flow may have more to send, and a waiting call may take its place.
+                        self.flows.start_calls(now, env, &mut self.effects);
+                        turns = self.flows.len();
+                        continue;
+                    }
+                    written
+                }
+                _ => {
+                    let message = payload.body.get(SENDER_BYTES..)?;
+                    Writer::new(buffer).append(message).then_some(message.len())
+                }
+            };
+            let Some(written) = written else {
                 // The path MTU has fallen. The peer's next request draws smaller datagrams.
                 self.flows.remove(peer);
                 continue;
             };
-            rest.copy_from_slice(message);
+            let len = start.saturating_add(written);
             self.on_bulk_sent(now, to, len);
             #[cfg(feature = "std")]
             let len = self.pad_flow(space, len, fill.saturating_sub(extra.fill));
@@ -169,8 +195,37 @@ impl Node {
         None
     }
 
-    /// Gives a flow its next new datagram. Repairs and the delta take turns. `extra` is the part
-    /// of the space that exceeds a regular datagram, which only the delta uses.
+    /// Passes a large request or answer to the flow of its receiver, whose process is `peer`.
+    #[cfg(feature = "queries")]
+    pub(super) fn begin_call(
+        &mut self,
+        now: Instant,
+        to: Receiver,
+        peer: Option<Origin>,
+        id: crate::base::query_id::PayloadId,
+    ) {
+        if let Some(peer) = peer
+            && let Some(call) = self.queries.call(now, &self.env, &self.members, peer, id)
+        {
+            self.flows.push_call(now, (peer, to), call);
+        }
+    }
+
+    /// Gives a flow the next part of a call, if it is the turn of one. Returns whether it has.
+    #[cfg(feature = "queries")]
+    fn split_off_part(&mut self, peer: Origin, fill: usize, regular: usize) -> Option<()> {
+        let (part, len) = self.flows.get_mut(peer)?.next_part(fill)?;
+        let payload = Payload {
+            lane: Lane::Call(part),
+            weight: self.weight(len, regular),
+            body: alloc::boxed::Box::default(),
+        };
+        self.flows.get_mut(peer)?.push(payload);
+        Some(())
+    }
+
+    /// Gives a flow its next new datagram. Calls, repairs and the delta take turns. `extra` is the
+    /// part of the space that exceeds a regular datagram, which repairs do not use.
     fn encode_for_flow(
         &mut self,
         now: Instant,
@@ -182,8 +237,14 @@ impl Node {
             space.fill.checked_sub(extra.fill)?,
             space.buffer.len().checked_sub(extra.max)?,
         );
-        let flow = self.flows.get_mut(peer).filter(|flow| flow.wants_new())?;
-        if !flow.is_turn_of_delta() {
+        self.flows.get(peer).filter(|flow| flow.wants_new())?;
+        #[cfg(feature = "queries")]
+        let large_fill = space.fill;
+        #[cfg(feature = "queries")]
+        if self.split_off_part(peer, large_fill, fill).is_some() {
+            return Some(());
+        }
+        if !self.flows.get(peer)?.is_turn_of_delta() {
             while let Some((lane, message)) = self.flows.get_mut(peer)?.repairs.pop_front() {
                 let buffer = space.buffer.get_mut(..max)?;
                 if let Some((payload, rest)) =
@@ -196,7 +257,12 @@ impl Node {
                 }
             }
         }
-        let mut delta = self.flows.get(peer)?.delta?;
+        let Some(mut delta) = self.flows.get(peer)?.delta else {
+            // The repairs may have turned out to be obsolete.
+            #[cfg(feature = "queries")]
+            self.split_off_part(peer, large_fill, fill);
+            return None;
+        };
         let chunk = (self.shared_map).write_flow_chunk(&self.env, peer, &mut delta, space);
         let chunk = chunk.map(|chunk| Payload {
             weight: self.weight(chunk.body.len(), fill),
@@ -223,6 +289,10 @@ impl Node {
         let delta = flow.delta;
         let acked_before = flow.acked_bytes();
         let has_loss = flow.on_ack(env.now, ack, lateness);
+        #[cfg(feature = "queries")]
+        while let Some(id) = flow.pop_delivered_call() {
+            self.queries.on_delivered(peer, id);
+        }
         let timeout = flow.probe_timeout().saturating_mul(2);
         let progress = (
             flow.acked_bytes().wrapping_sub(acked_before),

@@ -123,6 +123,10 @@ impl Node {
             Message::Heartbeat { .. } | Message::Pong { .. } => {}
             // These are retransmitted anyway.
             Message::Ask { .. }
+            | Message::Request { .. }
+            | Message::QueryProgress { .. }
+            | Message::RequestPart { .. }
+            | Message::AnswerPart { .. }
             | Message::Answer { .. }
             | Message::Padding
             | Message::Flow(_)

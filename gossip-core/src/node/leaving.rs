@@ -61,6 +61,9 @@ impl Node {
 
     /// Declares `Leaving`.
     pub(super) fn end_draining(&mut self) {
+        // Their callers can still turn to another member.
+        #[cfg(feature = "queries")]
+        self.refuse_unread_requests(crate::base::time::Instant::from_nanos(u64::MAX));
         #[cfg(feature = "queries")]
         if let Some(departure) = self.local.departure_mut() {
             departure.has_unsent_answers = self.queries.responder.has_unsent_answers(self.env.now);

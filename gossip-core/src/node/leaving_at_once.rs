@@ -8,7 +8,7 @@ use crate::api::hand_over::{HandOver, Unconfirmed};
 use crate::base::time::Instant;
 use crate::model::membership::Record;
 use crate::protocol::local::Standing;
-use crate::protocol::local::departure::{Holding, LeaveStage};
+use crate::protocol::local::departure::{Departure, Holding, LeaveStage};
 
 /// How long a short leave waits for the hand-over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,8 +52,7 @@ impl Node {
         match (departure.stage, patience) {
             (LeaveStage::Draining, _) => {}
             (LeaveStage::HandingOver, Patience::Until(deadline)) => {
-                if let Some(outcome) = self.short_hand_over(deadline, departure.has_unsent_answers)
-                {
+                if let Some(outcome) = self.short_hand_over(deadline, &departure) {
                     self.shared_map.end_hand_over();
                     self.local.end_hand_over(&mut self.effects, outcome);
                     self.on_leave_due();
@@ -67,7 +66,7 @@ impl Node {
     }
 
     /// The outcome of the hand-over, or `None` if it has to go on.
-    fn short_hand_over(&self, deadline: Instant, has_unsent_answers: bool) -> Option<HandOver> {
+    fn short_hand_over(&self, deadline: Instant, departure: &Departure) -> Option<HandOver> {
         if self.outdated_cluster().is_some() {
             return Some(HandOver::NoPeer);
         }
@@ -75,14 +74,19 @@ impl Node {
             let waits = self.env.now < deadline && self.has_data_for_seeds();
             return (!waits).then_some(HandOver::NoPeer);
         }
+        let responder = &self.queries.responder;
         let unconfirmed = Unconfirmed {
             map: self.is_owed(self.shared_map.unconfirmed(&self.env, &self.members)),
             broadcasts: self.is_owed(self.local.broadcasts.unconfirmed())
                 || self.is_owed(self.channel.unconfirmed(&self.env)),
-            answers: has_unsent_answers,
+            answers: departure.has_unsent_answers || responder.is_sending_answers(),
         };
-        let is_sending = self.channel.is_pushing() || self.direct.sender.has_pending();
-        let is_pending = unconfirmed.map || unconfirmed.broadcasts || is_sending;
+        let is_sending = self.channel.is_pushing()
+            || self.direct.sender.has_pending()
+            || responder.is_sending_answers();
+        // Callers that have not learned of the leave need a refusal to turn to the next owner.
+        let is_refusing = responder.expects_requests(&self.env) && departure.is_recent(&self.env);
+        let is_pending = unconfirmed.map || unconfirmed.broadcasts || is_sending || is_refusing;
         if is_pending && self.env.now < deadline {
             None
         } else if unconfirmed == Unconfirmed::default() {

@@ -490,8 +490,10 @@ impl Node {
             }
             #[cfg(feature = "queries")]
             Timer::Query => self.queries.requester.on_due(env, members, effects),
+            #[cfg(feature = "queries")]
+            Timer::Refusal => self.refuse_unread_requests(env.now),
             #[cfg(not(feature = "queries"))]
-            Timer::Query => {}
+            Timer::Query | Timer::Refusal => {}
             #[cfg(feature = "messages")]
             Timer::Message => (self.direct.sender).on_due(env, members, &self.path_mtu, effects),
             #[cfg(not(feature = "messages"))]

@@ -8,6 +8,15 @@ use crate::api::event::Event;
 impl Node {
     /// Returns the next event, or `None` if there is none until the next input.
     pub fn poll_event(&mut self) -> Option<Event> {
+        let event = self.next_event();
+        #[cfg(feature = "queries")]
+        if let Some(Event::Query { token, .. }) = &event {
+            self.on_request_taken(*token);
+        }
+        event
+    }
+
+    fn next_event(&mut self) -> Option<Event> {
         #[cfg(feature = "messages")]
         if self.direct.has_event() {
             return self.continue_pass().or_else(|| {

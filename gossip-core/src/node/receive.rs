@@ -236,6 +236,10 @@ impl Node {
             // Decoding replaces these with the message that follows them.
             Message::Padding | Message::Flow(_) => {}
             Message::Ask { .. }
+            | Message::Request { .. }
+            | Message::QueryProgress { .. }
+            | Message::RequestPart { .. }
+            | Message::AnswerPart { .. }
             | Message::Answer { .. }
             | Message::QueryRefusal { .. }
             | Message::QueryFailure { .. } => {
@@ -306,6 +310,10 @@ impl Node {
             | Message::Flow(_)
             | Message::FlowAck(_) => count(&mut effects.metrics.dropped.own),
             Message::Ask { .. }
+            | Message::Request { .. }
+            | Message::QueryProgress { .. }
+            | Message::RequestPart { .. }
+            | Message::AnswerPart { .. }
             | Message::Answer { .. }
             | Message::QueryRefusal { .. }
             | Message::QueryFailure { .. }
@@ -369,15 +377,20 @@ pub(super) const fn sign_of(datagram: &Datagram<'_>) -> Sign {
         Message::Ping { token } if *token & 1 == 1 => Sign::ReciprocalPing,
         Message::Ping { .. } | Message::PathProbe { .. } => Sign::Ping,
         // Some of these are responses, but heartbeats and pings suffice as proof.
-        Message::Push(_) | Message::Broadcasts(_) | Message::Direct(_) | Message::Ask { .. } => {
-            Sign::Data
-        }
+        Message::Push(_)
+        | Message::Broadcasts(_)
+        | Message::Direct(_)
+        | Message::Ask { .. }
+        | Message::Request { .. }
+        | Message::RequestPart { .. } => Sign::Data,
         Message::Exchange(_) | Message::NameClaim { .. } | Message::MapPull | Message::MapWant => {
             Sign::Unsolicited
         }
         // An application may take a minute to respond, so this is no recent proof.
-        Message::Answer { .. } | Message::QueryRefusal { .. } | Message::QueryFailure { .. } => {
-            Sign::Unsolicited
-        }
+        Message::Answer { .. }
+        | Message::AnswerPart { .. }
+        | Message::QueryProgress { .. }
+        | Message::QueryRefusal { .. }
+        | Message::QueryFailure { .. } => Sign::Unsolicited,
     }
 }

@@ -4,7 +4,11 @@
 pub(crate) mod anti_entropy;
 #[cfg(feature = "broadcast-channel")]
 pub(crate) mod broadcast;
-#[cfg(any(feature = "messages", feature = "broadcast-channel"))]
+#[cfg(any(
+    feature = "queries",
+    feature = "messages",
+    feature = "broadcast-channel"
+))]
 pub(crate) mod capabilities;
 pub(crate) mod clock_skew;
 #[cfg(feature = "coordinates")]

@@ -18,6 +18,7 @@ use super::message::{
     read_clock,
 };
 use super::padding;
+use super::request::read_part;
 use crate::base::codec;
 use crate::base::codec::Writer;
 use crate::base::key_value::{Key, MAX_VALUE};
@@ -182,7 +183,11 @@ impl<'a> Datagram<'a> {
         };
         let is_bulk = matches!(
             message,
-            Message::MapChunk | Message::MapRuns | Message::Broadcasts(BroadcastHead::Response)
+            Message::MapChunk
+                | Message::MapRuns
+                | Message::Broadcasts(BroadcastHead::Response)
+                | Message::RequestPart { .. }
+                | Message::AnswerPart { .. }
         );
         let may_be_padded = flow.is_some() || matches!(message, Message::Push(_));
         if flow.is_some() && !is_bulk || padding > 0 && !may_be_padded {
@@ -204,12 +209,19 @@ impl<'a> Datagram<'a> {
             Message::FlowAck(_) => (HAS_MAP && read_lateness(rest).is_some()).then_some(nothing),
             Message::Flow(_) | Message::Padding => None,
             Message::PathProbe { .. } => rest.iter().all(|byte| *byte == 0).then_some(nothing),
-            Message::Ask { .. } | Message::Direct(DirectHead::Data { .. }) => {
-                read_query(rest).map(|_| nothing)
+            Message::Ask { .. }
+            | Message::Request { .. }
+            | Message::Direct(DirectHead::Data { .. }) => read_query(rest).map(|_| nothing),
+            Message::RequestPart { span, .. } => {
+                (HAS_MAP && read_part(span, rest).is_some()).then_some(nothing)
             }
-            Message::QueryRefusal { .. } | Message::QueryFailure { .. } | Message::Direct(_) => {
-                rest.is_empty().then_some(nothing)
+            Message::AnswerPart { span, .. } => {
+                (!rest.is_empty() && span.locate(rest.len()).is_some()).then_some(nothing)
             }
+            Message::QueryRefusal { .. }
+            | Message::QueryFailure { .. }
+            | Message::QueryProgress { .. }
+            | Message::Direct(_) => rest.is_empty().then_some(nothing),
             Message::Broadcasts(head) => {
                 let is_built = cfg!(feature = "broadcast-channel");
                 (is_built && Parts::new(rest).are_valid(head)).then_some(nothing)

@@ -188,10 +188,14 @@ impl<'a> Dissection<'a> {
                     parts = rest;
                 }
             }
-            Message::PathProbe { .. } | Message::Answer { .. } | Message::FlowAck(_) => {
+            Message::PathProbe { .. }
+            | Message::Answer { .. }
+            | Message::RequestPart { .. }
+            | Message::AnswerPart { .. }
+            | Message::FlowAck(_) => {
                 body.extend(items.bytes());
             }
-            Message::Ask { .. } | Message::Direct(_) => {
+            Message::Ask { .. } | Message::Request { .. } | Message::Direct(_) => {
                 if let Some((name, payload)) = read_query(items.bytes()) {
                     codec::append(&mut body, &name.as_str());
                     body.extend(payload);
@@ -202,6 +206,7 @@ impl<'a> Dissection<'a> {
             | Message::Pong { .. }
             | Message::QueryRefusal { .. }
             | Message::QueryFailure { .. }
+            | Message::QueryProgress { .. }
             | Message::Padding
             | Message::Flow(_)
             | Message::NameClaim { .. } => {}

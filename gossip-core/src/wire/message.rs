@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::broadcast::BroadcastHead;
 use super::direct::DirectHead;
 use super::flow::{FlowAck, FlowHead};
+use super::request::{Progress, RequestHead, Span, Wanted};
 use crate::api::config::Mode;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::query_id::Ticket;
@@ -79,8 +80,8 @@ pub(crate) enum Message {
     MapRuns,
     /// A path MTU probe, padded with zeros. The response is a pong.
     PathProbe { token: u32 },
-    /// A query, to be answered with `ticket` within `left` milliseconds. The topic and payload
-    /// follow.
+    /// A query, to be answered with `ticket` within `left` milliseconds, for a member that does not
+    /// know `Request`. The topic and payload follow.
     Ask { ticket: Ticket, left: u16 },
     /// An answer to a query. The payload follows. An empty answer has a short form, which is only
     /// its [`Ticket`].
@@ -91,8 +92,8 @@ pub(crate) enum Message {
     Direct(DirectHead),
     /// A message of the broadcast channel. Its parts follow.
     Broadcasts(BroadcastHead),
-    /// The header of a datagram in a flow. A chunk or a repair response follows. A decoded datagram
-    /// has that message instead.
+    /// The header of a datagram in a flow. A chunk, a repair response or a part follows. A decoded
+    /// datagram has that message instead.
     Flow(FlowHead),
     /// The acknowledgement of datagrams in a flow. The lateness of its sender may follow.
     FlowAck(FlowAck),
@@ -100,6 +101,15 @@ pub(crate) enum Message {
     Padding,
     /// The end of a query that the responder may have served, but has no answer for.
     QueryFailure { ticket: Ticket, cause: FailureCause },
+    /// A query that names the generation of its target. The topic and payload follow.
+    Request { head: RequestHead, wanted: Wanted },
+    /// The state of a request that has no answer yet.
+    QueryProgress { ticket: Ticket, progress: Progress },
+    /// A part of a large request. The topic and the part's bytes follow. Without bytes, it only asks
+    /// for the request's state.
+    RequestPart { head: RequestHead, span: Span },
+    /// A part of a large answer. Its bytes follow.
+    AnswerPart { ticket: Ticket, span: Span },
 }
 
 /// The reason for a [`Message::QueryFailure`].
@@ -122,7 +132,8 @@ pub(super) const fn is_known(kind: u8) -> bool {
     match kind {
         1..=5 | 10 => true,
         6..=9 | 16..=18 => HAS_MAP,
-        11..=13 | 19 => cfg!(feature = "queries"),
+        11..=13 | 19..=21 => cfg!(feature = "queries"),
+        22 | 23 => HAS_MAP && cfg!(feature = "queries"),
         14 => cfg!(feature = "messages"),
         15 => cfg!(feature = "broadcast-channel"),
         _ => false,

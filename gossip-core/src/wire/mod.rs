@@ -34,3 +34,4 @@ pub(crate) mod frame;
 pub(crate) mod framing;
 pub(crate) mod message;
 pub(crate) mod padding;
+pub(crate) mod request;

@@ -253,10 +253,10 @@ pub enum RequestError {
         "the request was not served, because the member is overloaded or does not serve the topic: retry later"
     )]
     Refused,
-    /// The timeout elapsed while the request waited for one of the member's
-    /// [`MAX_QUERIES`](gossip_core::MAX_QUERIES) slots.
+    /// The timeout elapsed while the request waited behind earlier ones of its topic to this member,
+    /// or before all of a large one was sent.
     #[error(
-        "the request was not sent, because earlier ones to this member are unanswered: retry later"
+        "the request was not sent in time, because the member or the network is behind: retry later"
     )]
     Busy,
     /// The timeout elapsed. The member may still serve the request.
@@ -279,8 +279,11 @@ pub enum RequestError {
     /// after the request was sent.
     #[error("the outcome of the request is unknown, because {0}")]
     Interrupted(CommandError),
-    /// The member's answer exceeds [`MAX_VALUE`](gossip_core::MAX_VALUE), or does not fit a datagram.
-    #[error("the request was served, but its answer is too large: make the handler send less")]
+    /// The member's answer exceeds its [`max_value`](gossip_core::Config::max_value). If either node
+    /// lacks [large requests](gossip_core::Capability::LargeRequests), the limit is one datagram.
+    #[error(
+        "the request was served, but its answer exceeds the member's max_value, or 1024 bytes on release 0.12.0: make the handler send less"
+    )]
     AnswerTooLarge,
     /// The [handler](crate::Request::fail) has answered with this error, or has dropped the request.
     #[error("the server failed the request: {0}")]

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Handle;
+use super::topics::calls::Callees;
 use crate::{RequestError, SendError, Server, WriteError};
 
 fn encode<T: Serialize + ?Sized>(document: &T) -> Result<Value, SendError> {
@@ -48,9 +49,14 @@ impl Handle {
         request: &(impl Serialize + ?Sized),
         timeout: Duration,
     ) -> Result<A, RequestError> {
-        let (topic, key, payload) = (topic.as_ref(), key.as_ref(), encode(request));
+        let callees = Callees {
+            topic: topic.as_ref(),
+            key: key.as_ref(),
+            owners: 1,
+        };
+        let payload = encode(request);
         let call = pin!(async {
-            let call = self.calls.call(self, topic, key, payload?.into(), timeout);
+            let call = self.calls.call(self, callees, payload?.into(), timeout);
             decode(&call.await?)
         });
         self.owner.counted_request(call).await

@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use gossip_core::hosting::{HostedRequests, MAX_QUERY_TIMEOUT, parse_topic};
+use gossip_core::hosting::{HostedRequests, check_timeout, parse_topic};
 use gossip_core::{AnswerToken, Command, Key, KeyError, NodeId, QueryId, Targets, Value};
 
 use super::Handle;
@@ -26,17 +26,19 @@ impl Handle {
     /// [`Handle::queries`] and [`Handle::answer`], even if it is this node. It may also
     /// [`serve`](Handle::serve) the topic.
     ///
-    /// The request is retransmitted until `timeout`, which is at most one minute. Abandoning the
-    /// wait stops that, but the member may still serve it.
+    /// The request and its answer may each have [`max_value`](gossip_core::Config::max_value) bytes.
+    /// The request is retransmitted until `timeout`, which must not exceed one minute. Abandoning
+    /// the wait stops that, but the member may still serve it.
     ///
-    /// **It is served at most once,** with two exceptions. The network may deliver a copy more
-    /// than ten intervals after the timeout. Or, in a cluster without a key, the member may
-    /// restart and rejoin before this node has learned of the restart.
+    /// **It is served at most once,** unless the network delivers a copy more than ten intervals
+    /// after the timeout.
     ///
-    /// Each member has its own [limit](gossip_core::MAX_QUERIES) of open requests, so one that
-    /// does not answer blocks no request to another. A further request waits for a slot until
-    /// its timeout. A request can fail without waiting. The async form then yields once, but a
-    /// retry should still sleep first.
+    /// For each member and topic, [256](gossip_core::MAX_QUERIES) requests may be on their way or
+    /// unread, and 4 MiB of those that exceed a datagram. A further one waits until its timeout. A
+    /// request that is being served does not count, so a handler may make requests of its own.
+    ///
+    /// A request can fail without waiting. The async form then yields once, but a retry should still
+    /// sleep first.
     ///
     /// # Errors
     /// [`RequestError`] says why there is no answer, and
@@ -77,6 +79,7 @@ impl Handle {
         timeout: Duration,
     ) -> Result<Answers, SendError> {
         let (topic, payload) = (Key::new(topic.as_ref())?, Value::new(payload)?);
+        check_timeout(timeout)?;
         let waiter = Waiter::new(&self.owner, Interest::Item);
         let id = QueryId(self.owner.lock().router.random_id(waiter.id()));
         // Declared before the guard, because dropping it after an error takes the lock.
@@ -91,15 +94,16 @@ impl Handle {
             targets,
             topic,
             payload,
-            deadline: state.now() + timeout.min(MAX_QUERY_TIMEOUT),
+            deadline: state.now() + timeout,
         };
         state.start_or_hold_query(id, query)?;
         Ok(source)
     }
 
     /// Receives the queries that arrive for `topic` from now on, instead of the event queues.
-    /// Respond to each with [`Handle::answer`] before its `deadline`. Queries that expire
-    /// while they are unread are skipped.
+    /// Respond to each with [`Handle::answer`] before its `deadline`. The oldest comes first,
+    /// unless it has used a quarter of its timeout; then the newest does. The node refuses a query
+    /// that is still unread shortly before its deadline.
     ///
     /// If there are several receivers for a topic, each query goes to one of them. When the
     /// last is dropped, unread and later queries go to [`Events`](crate::Events) again. Once that is
@@ -147,16 +151,16 @@ impl Handle {
         payload: impl Into<Vec<u8>>,
         timeout: Duration,
     ) -> Result<(), SendError> {
-        let topic = topic.as_ref();
-        let payload = payload.into();
-        let left = self
-            .owner
-            .wait_to_send(Some(to), topic, &payload, timeout)
-            .await;
-        let outcome = match left.and_then(|left| self.owner.begin_send(to, topic, payload, left)) {
-            Ok(wait) => wait.outcome().await,
-            Err(error) => Err(error),
+        let outcome = async {
+            let (topic, payload) = (Key::new(topic.as_ref())?, Value::new(payload)?);
+            let waited = self.owner.wait_to_send(Some(to), timeout, |node| {
+                node.check_request(None, &topic, &payload)
+            });
+            let left = waited.await?;
+            let wait = self.owner.begin_send(to, topic, payload, left)?;
+            wait.outcome().await
         };
+        let outcome = outcome.await;
         yield_on_error(outcome).await
     }
 
@@ -178,7 +182,7 @@ impl Handle {
         let (topic, payload) = (Key::new(topic.as_ref())?, Value::new(payload)?);
         let mut state = self.owner.lock();
         if state.must_hold(Some(to)) {
-            state.node.check_request(&topic, &payload)?;
+            state.node.check_request(None, &topic, &payload)?;
             state.check_members()?;
         }
         Ok(state.command(Command::send(to, topic, payload))?)

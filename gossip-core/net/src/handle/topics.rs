@@ -1,5 +1,6 @@
 //! Calls, and the receivers of a topic's requests and messages.
 
 pub(crate) mod calls;
+mod load;
 pub(crate) mod messages;
 pub(crate) mod server;

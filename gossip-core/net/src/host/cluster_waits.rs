@@ -5,8 +5,8 @@
 use std::task::Poll;
 use std::time::Duration;
 
-use gossip_core::hosting::{HostedRequests, MAX_QUERY_TIMEOUT};
-use gossip_core::{Command, CommandError, Instant, Key, MAX_QUERIES, NodeId, QueryId, Value};
+use gossip_core::hosting::{HostedRequests, check_timeout};
+use gossip_core::{Command, CommandError, Instant, MAX_QUERIES, Node, NodeId, QueryId, Targets};
 
 use super::gate::Need;
 use super::requests::table::HeldQuery;
@@ -39,7 +39,12 @@ impl State {
         if !self.must_hold(None) {
             return self.start_query(id, query);
         }
-        self.node.check_request(&query.topic, &query.payload)?;
+        let only_target = match &query.targets {
+            Targets::Members(ids) if ids.len() == 1 => ids.first().copied(),
+            _ => None,
+        };
+        self.node
+            .check_request(only_target, &query.topic, &query.payload)?;
         if self.requests.held_queries.len() >= MAX_QUERIES {
             return Err(CommandError::TooManyQueries);
         }
@@ -89,27 +94,22 @@ impl Host {
     }
 
     /// Waits until a request or a message may be sent, and returns what is left of its timeout.
+    /// `check` tests its arguments before a wait.
     pub(crate) async fn wait_to_send(
         &self,
         to: Option<NodeId>,
-        topic: &str,
-        payload: &[u8],
         timeout: Duration,
+        check: impl FnOnce(&Node) -> Result<(), CommandError>,
     ) -> Result<Duration, SendError> {
-        let timeout = timeout.min(MAX_QUERY_TIMEOUT);
+        check_timeout(timeout)?;
         if self.has_members.get() || !self.lock().must_hold(to) {
             return Ok(timeout);
         }
         let deadline = self.now() + timeout;
-        self.check_request(topic, payload)?;
+        check(&self.lock().node)?;
         // Boxed, so that this rare wait does not enlarge the future of every request.
         Box::pin(self.timeout(timeout, self.wait_for(Need::Members))).await;
         self.lock().check_members()?;
         Ok(deadline - self.now())
-    }
-
-    fn check_request(&self, topic: &str, payload: &[u8]) -> Result<(), SendError> {
-        let (topic, payload) = (Key::new(topic)?, Value::new(payload)?);
-        Ok(self.lock().node.check_request(&topic, &payload)?)
     }
 }

@@ -453,10 +453,6 @@ impl Drop for Guard<'_> {
             state.stop();
         } else {
             state.router.route(&mut state.node, &mut state.waiters);
-            while let Some(token) = state.router.next_refusal() {
-                state.abandon_request(token);
-                state.request_turn();
-            }
             state.route_request_results();
             let readiness = state.awaited_readiness();
             state.gate.update(readiness, &mut state.waiters);

@@ -152,7 +152,12 @@ impl EventStream {
             if !state.router.is_queue_read() {
                 state.router.set_queue_read(&mut state.node, true);
             }
-            state.node.poll_event()
+            let event = state.node.poll_event();
+            if matches!(event, Some(Event::Query { .. })) {
+                // The node may have a receipt to send.
+                state.request_turn();
+            }
+            event
         })
     }
 }

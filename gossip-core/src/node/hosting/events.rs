@@ -25,9 +25,6 @@ pub trait HostedEvents {
     /// Queues a diverted event for [`Node::poll_event`].
     fn queue_event(&mut self, event: Event);
 
-    /// Emits an event of the host, which is diverted like the node's own.
-    fn emit_event(&mut self, event: Event);
-
     /// The capacity of the event queue.
     fn event_capacity(&self) -> usize;
 }
@@ -58,13 +55,6 @@ impl HostedEvents for Node {
 
     fn queue_event(&mut self, event: Event) {
         self.events.push(event);
-    }
-
-    fn emit_event(&mut self, event: Event) {
-        match &mut self.diverted {
-            Some(diverted) => diverted.push(event),
-            None => self.queue_event(event),
-        }
     }
 
     fn event_capacity(&self) -> usize {

@@ -20,18 +20,18 @@ use crate::base::key_value::{Key, KeyError};
 pub use super::events::Events as EventQueue;
 pub use super::leaving_at_once::Patience;
 pub use super::members_revision::MembersRevision;
+pub use crate::api::command::check_timeout;
 pub use crate::api::seed::split_host_port;
 pub use crate::base::key_value::OFFER_PREFIX;
-pub use crate::base::query_id::MAX_QUERY_TIMEOUT;
 pub use crate::model::replica::{KeyCopy, ListingPage, MAX_CHANGED_KEYS};
-pub use crate::protocol::query::NoAnswer;
+pub use crate::protocol::query::{NoAnswer, TakenRequest};
 pub use effect::Effect;
 pub use events::HostedEvents;
 pub use lifecycle::HostedLifecycle;
 pub use map::HostedMap;
 pub use members::{HostedMembers, state_watch_id};
 pub use messages::HostedMessages;
-pub use requests::HostedRequests;
+pub use requests::{HostedRequests, RequestLane};
 pub use setup::NodeSetup;
 
 /// Parses a topic, which is a key of at most [`MAX_KEY`](crate::MAX_KEY) bytes.

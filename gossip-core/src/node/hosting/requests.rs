@@ -1,6 +1,5 @@
 //! Outgoing and incoming requests.
 
-use alloc::collections::BTreeSet;
 use alloc::vec;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -8,21 +7,34 @@ use core::time::Duration;
 use crate::api::command::CommandError;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
-use crate::base::query_id::{AnswerToken, QueryId, Targets, Ticket};
+use crate::base::query_id::{AnswerToken, QueryId, Targets};
 use crate::base::time::Instant;
 use crate::node::machine::Node;
-use crate::protocol::query::{Budget, NewQuery, NoAnswer, Report};
+use crate::protocol::query::{Budget, NewQuery, NoAnswer, Report, TakenRequest};
+
+/// Identifies the requests that share their slots.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RequestLane(Budget);
 
 /// Outgoing and incoming requests.
 pub trait HostedRequests {
-    /// Checks whether this node accepts a request, apart from the limit on open ones.
-    fn check_request(&self, topic: &Key, payload: &Value) -> Result<(), CommandError>;
+    /// Checks whether this node accepts a request to one member, apart from the limit on open ones.
+    /// With `None`, the payload must fit a datagram.
+    fn check_request(
+        &self,
+        to: Option<NodeId>,
+        topic: &Key,
+        payload: &Value,
+    ) -> Result<(), CommandError>;
 
-    /// Whether another request to this member may begin.
-    fn has_request_slot(&self, to: NodeId) -> bool;
+    /// The lane of a request.
+    fn request_lane(&self, to: NodeId, topic: &Key, payload: &Value) -> RequestLane;
 
-    /// Starts a query to one member that emits no event. [`Self::poll_request_result`] returns how
-    /// it has ended.
+    /// Whether another request of this lane may begin.
+    fn has_request_slot(&self, lane: &RequestLane) -> bool;
+
+    /// Starts a query to one member, which may be this node. It emits no event, and
+    /// [`Self::poll_request_result`] returns how it has ended.
     fn begin_request(
         &mut self,
         now: Instant,
@@ -51,47 +63,54 @@ pub trait HostedRequests {
         datagram: &[u8],
     );
 
-    /// Refuses the queries of all other topics. `None` accepts every topic.
-    fn set_served_topics(&mut self, topics: Option<BTreeSet<Key>>);
+    /// Sets whether the requests of unclaimed topics become events. If not, they are refused.
+    fn set_request_events(&mut self, is_enabled: bool);
 
-    /// Adds a topic to those of [`Self::set_served_topics`], if it has any.
-    fn add_served_topic(&mut self, topic: &Key);
+    /// Gives the requests of a topic their own queue.
+    fn claim_requests(&mut self, topic: &Key);
 
-    /// Removes a topic from those of [`Self::set_served_topics`].
-    fn remove_served_topic(&mut self, topic: &Key);
+    /// Ends the claim on a topic, whose unread requests become events or are refused.
+    fn release_requests(&mut self, topic: &Key);
 
-    /// Whether the queries of a topic are accepted.
-    fn serves(&self, topic: &Key) -> bool;
+    /// Keeps the requests of a topic from becoming events for a minute.
+    fn withdraw_topic(&mut self, now: Instant, topic: Key);
 
-    /// Sets the number of unanswered requests of this node to itself, for which a leave waits.
-    fn set_own_requests(&mut self, unanswered: usize);
+    /// Whether [`Self::pop_due_requests`] has a topic.
+    fn has_due_requests(&self) -> bool;
 
-    /// The deadline of an incoming query. `None` if it was answered or given up.
-    fn request_deadline(&self, token: AnswerToken) -> Option<Instant>;
+    /// Takes a claimed topic that may have a request for its consumers.
+    fn pop_due_requests(&mut self) -> Option<Key>;
 
-    /// Fails an incoming query whose answer is too large to be a [`Value`].
-    fn fail_request(&mut self, token: AnswerToken);
+    /// Takes the next request of a claimed topic. Also returns whether that has left a receipt to
+    /// send, or has freed a slot.
+    fn poll_request(&mut self, now: Instant, topic: &Key) -> Option<(TakenRequest, bool)>;
 
-    /// Refuses an incoming query that no consumer will read.
-    fn abandon_request(&mut self, token: AnswerToken);
+    /// Records that the application has read the copy of a request's event.
+    fn take_request(&mut self, token: AnswerToken);
 
-    /// The token for a request of this node to itself. Only the low 48 bits of `number` count.
-    fn own_token(&self, number: u64) -> AnswerToken;
-
-    /// Whether a token belongs to a request of this node to itself.
-    fn is_own_token(&self, token: AnswerToken) -> bool;
+    /// Fails an incoming query whose answer of `size` bytes is too large to be a [`Value`].
+    fn fail_request(&mut self, token: AnswerToken, size: usize);
 }
 
 impl HostedRequests for Node {
-    fn check_request(&self, topic: &Key, payload: &Value) -> Result<(), CommandError> {
+    fn check_request(
+        &self,
+        to: Option<NodeId>,
+        topic: &Key,
+        payload: &Value,
+    ) -> Result<(), CommandError> {
         if !self.local.accepts_commands() {
             return Err(CommandError::Left);
         }
-        self.check_query_size(Some(topic), payload)
+        self.check_query(to, topic, payload)
     }
 
-    fn has_request_slot(&self, to: NodeId) -> bool {
-        self.queries.requester.has_slot(Budget::Member(to))
+    fn request_lane(&self, to: NodeId, topic: &Key, payload: &Value) -> RequestLane {
+        RequestLane(Budget::of_request(&self.env, to, topic, payload))
+    }
+
+    fn has_request_slot(&self, lane: &RequestLane) -> bool {
+        self.queries.requester.has_slot(&lane.0)
     }
 
     fn begin_request(
@@ -103,6 +122,9 @@ impl HostedRequests for Node {
         payload: Value,
         timeout: Duration,
     ) -> Result<(), CommandError> {
+        if !self.local.accepts_commands() {
+            return Err(CommandError::Left);
+        }
         self.advance(now);
         let result = self.begin_query(NewQuery {
             id,
@@ -126,7 +148,7 @@ impl HostedRequests for Node {
     }
 
     fn cancel_query(&mut self, id: QueryId) {
-        self.queries.requester.cancel(&mut self.effects, id);
+        self.queries.cancel(&self.env, &mut self.effects, id);
     }
 
     fn handle_queued_datagram(
@@ -141,55 +163,49 @@ impl HostedRequests for Node {
         self.queries.queue_time = Duration::ZERO;
     }
 
-    fn set_served_topics(&mut self, topics: Option<BTreeSet<Key>>) {
-        self.queries.responder.set_served(topics);
+    fn set_request_events(&mut self, is_enabled: bool) {
+        self.queries.responder.topics.set_events(is_enabled);
     }
 
-    fn add_served_topic(&mut self, topic: &Key) {
-        if let Some(topics) = self.queries.responder.served_mut() {
-            topics.insert(topic.clone());
+    fn claim_requests(&mut self, topic: &Key) {
+        self.queries.responder.topics.claim(topic);
+    }
+
+    fn release_requests(&mut self, topic: &Key) {
+        let responder = &mut self.queries.responder;
+        for refusal in responder.release_topic(&self.env, &mut self.effects, topic) {
+            self.reply(refusal);
         }
-    }
-
-    fn remove_served_topic(&mut self, topic: &Key) {
-        if let Some(topics) = self.queries.responder.served_mut() {
-            topics.remove(topic);
-        }
-    }
-
-    fn serves(&self, topic: &Key) -> bool {
-        self.queries.responder.is_served(topic)
-    }
-
-    fn set_own_requests(&mut self, unanswered: usize) {
-        self.queries.responder.set_own_requests(unanswered);
-    }
-
-    fn request_deadline(&self, token: AnswerToken) -> Option<Instant> {
-        self.queries.responder.expiry(token)
-    }
-
-    fn fail_request(&mut self, token: AnswerToken) {
-        self.on_oversized_answer(token);
         self.apply_effects();
     }
 
-    fn abandon_request(&mut self, token: AnswerToken) {
-        if let Some(reply) = self.queries.responder.abandon(&self.env, token) {
-            self.reply(reply);
+    fn withdraw_topic(&mut self, now: Instant, topic: Key) {
+        self.queries.responder.topics.withdraw(now, topic);
+    }
+
+    fn has_due_requests(&self) -> bool {
+        self.queries.responder.topics.has_due()
+    }
+
+    fn pop_due_requests(&mut self) -> Option<Key> {
+        self.queries.responder.topics.pop_due()
+    }
+
+    fn poll_request(&mut self, now: Instant, topic: &Key) -> Option<(TakenRequest, bool)> {
+        let (request, receipt) = self.queries.responder.take(now, &self.env, topic)?;
+        if let Some(receipt) = receipt {
+            self.reply(receipt);
             self.apply_effects();
         }
+        Some((request, receipt.is_some()))
     }
 
-    fn own_token(&self, number: u64) -> AnswerToken {
-        let [a, b, c, d, e, f, ..] = number.to_le_bytes();
-        AnswerToken {
-            asker: self.id(),
-            ticket: Ticket([a, b, c, d, e, f]),
-        }
+    fn take_request(&mut self, token: AnswerToken) {
+        self.on_request_taken(token);
     }
 
-    fn is_own_token(&self, token: AnswerToken) -> bool {
-        token.asker == self.id()
+    fn fail_request(&mut self, token: AnswerToken, size: usize) {
+        self.on_oversized_answer(token, size);
+        self.apply_effects();
     }
 }

@@ -10,7 +10,7 @@ use super::channel::{Channel, Step};
 use super::inbox::Inbox;
 use super::output::transmit;
 use super::shares::Shares;
-use crate::api::command::CommandError;
+use crate::api::command::{CommandError, check_timeout};
 use crate::api::event::Event;
 use crate::api::message::{MAX_PENDING_MESSAGES, MessageId, SendFailure};
 use crate::base::capability::Capability;
@@ -30,9 +30,6 @@ use crate::wire::frame::MAX_FRAME_OVERHEAD_BYTES;
 /// burst of full datagrams would overflow a default socket buffer.
 const MAX_MESSAGE_BURST: usize = 32;
 const MESSAGE_BURST_PERIOD: Duration = Duration::from_millis(1);
-
-/// The maximum timeout of an acknowledged message.
-const MAX_MESSAGE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How long a best-effort message waits for a session and its turn before it is dropped.
 const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -140,11 +137,9 @@ impl Sender {
             payload,
             ack,
         } = message;
-        let size = topic.as_str().len();
-        let size = size.saturating_add(payload.as_bytes().len());
-        let limit = env.max_entry_bytes();
-        if size > limit {
-            return Err(CommandError::EntryTooLarge { size, limit });
+        env.check_datagram_size(Some(&topic), &payload)?;
+        if let Some((_, timeout)) = ack {
+            check_timeout(timeout)?;
         }
         let generation = check_receiver(members, to)?;
         let is_local = to == env.own_id;
@@ -163,7 +158,7 @@ impl Sender {
         self.review_one(members, effects, to);
         let serial = self.next_serial;
         self.next_serial = serial.saturating_add(1);
-        let timeout = ack.map_or(BEST_EFFORT_TIMEOUT, |(_, it)| it.min(MAX_MESSAGE_TIMEOUT));
+        let timeout = ack.map_or(BEST_EFFORT_TIMEOUT, |(_, it)| it);
         let deadline = env.now + timeout;
         self.shares.add(to, &topic);
         let pending = Pending {

@@ -10,6 +10,7 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
+use super::calls::{Calls, Part};
 use super::congestion::{Acked, Congestion};
 use super::cubic::MAX_WINDOW;
 use super::delay::Priority;
@@ -48,6 +49,12 @@ pub(crate) enum Lane {
     #[cfg(feature = "broadcast-channel")]
     Broadcasts,
     Delta,
+    /// A part of a large request or answer, of which a flow carries any number. Its body is empty.
+    #[cfg_attr(
+        not(feature = "queries"),
+        allow(dead_code, reason = "only queries have calls")
+    )]
+    Call(Part),
 }
 
 /// An encoded body without the flow's header.
@@ -126,6 +133,10 @@ pub(crate) struct Flow {
     pub(crate) delta: Option<FlowDelta>,
     /// The parts of repair responses that are not encoded yet, at most one per lane.
     pub(crate) repairs: VecDeque<(Lane, Outgoing)>,
+    calls: Calls,
+    /// Whether the next new datagram is a part of a call, if there is one.
+    #[cfg(feature = "queries")]
+    is_turn_of_calls: bool,
     /// A limit on the window, beyond congestion control.
     max_window: u32,
     unsent: VecDeque<Payload>,
@@ -179,6 +190,9 @@ impl Flow {
             to,
             delta: None,
             repairs: VecDeque::new(),
+            calls: Calls::default(),
+            #[cfg(feature = "queries")]
+            is_turn_of_calls: false,
             max_window: MAX_WINDOW,
             unsent: VecDeque::new(),
             sent: VecDeque::new(),
@@ -207,6 +221,7 @@ impl Flow {
     pub(super) fn is_idle(&self) -> bool {
         self.delta.is_none()
             && self.repairs.is_empty()
+            && self.calls.is_empty()
             && self.unsent.is_empty()
             && self.sent.is_empty()
     }
@@ -304,6 +319,7 @@ impl Flow {
     fn has_unsent(&self, lane: Lane) -> bool {
         match lane {
             Lane::Delta => self.delta.is_some_and(|delta| !delta.is_encoded),
+            Lane::Call(_) => self.calls.has_unsent(),
             _ => self.repairs.iter().any(|(other, _)| *other == lane),
         }
     }
@@ -321,8 +337,12 @@ impl Flow {
     /// Drops the delta and its datagrams.
     pub(crate) fn stop_delta(&mut self) {
         self.delta = None;
-        self.unsent.retain(|payload| payload.lane != Lane::Delta);
-        self.sent.retain(|sent| sent.payload.lane != Lane::Delta);
+        self.drop_datagrams(|lane| lane == Lane::Delta);
+    }
+
+    fn drop_datagrams(&mut self, is_dropped: impl Fn(Lane) -> bool) {
+        self.unsent.retain(|payload| !is_dropped(payload.lane));
+        self.sent.retain(|sent| !is_dropped(sent.payload.lane));
         self.sent_bytes = self.sent.iter().map(|sent| sent.payload.body.len()).sum();
         (self.in_flight, self.lost) = (self.count(Fate::InFlight), self.count(Fate::Lost));
         self.release();
@@ -335,8 +355,9 @@ impl Flow {
 
     /// Whether the delta goes before a repair, which it does after one.
     pub(crate) fn is_turn_of_delta(&self) -> bool {
-        let is_repair = |sent: &Sent| sent.payload.lane != Lane::Delta;
-        self.has_unsent(Lane::Delta) && self.sent.back().is_some_and(is_repair)
+        let lanes = self.sent.iter().map(|sent| sent.payload.lane);
+        let mut responses = lanes.filter(|lane| !matches!(lane, Lane::Call(_)));
+        self.has_unsent(Lane::Delta) && responses.next_back().is_some_and(|it| it != Lane::Delta)
     }
 
     /// Limits the window to `limit`, and the queueing delay according to `priority`.
@@ -391,7 +412,7 @@ impl Flow {
         &mut self,
         now: Instant,
         lateness: Duration,
-    ) -> Option<(FlowHead, &[u8])> {
+    ) -> Option<(FlowHead, &Payload)> {
         let (is_probe, is_early) = (self.probes > 0, core::mem::take(&mut self.is_probe_early));
         let at = if self.lost > 0 {
             let (at, sent) =
@@ -438,7 +459,7 @@ impl Flow {
         let sent = self.sent.get_mut(at)?;
         (sent.number, sent.at, sent.fate) = (head.number, now, Fate::InFlight);
         sent.first.get_or_insert((head.number, now));
-        Some((head, &sent.payload.body))
+        Some((head, &sent.payload))
     }
 
     fn next_head(&mut self, now: Instant, lane: Lane, is_probe: bool) -> FlowHead {
@@ -471,6 +492,9 @@ impl Flow {
             };
             if let Some(delta) = &mut self.delta {
                 delta.has_ack |= sent.payload.lane == Lane::Delta;
+            }
+            if let Lane::Call(part) = sent.payload.lane {
+                self.calls.on_acked(part);
             }
             self.acked_bytes = self.acked_bytes.wrapping_add(sent.payload.body.len());
             let counter = match core::mem::replace(&mut sent.fate, Fate::Acked) {
@@ -607,5 +631,7 @@ impl Flow {
     }
 }
 
+#[cfg(feature = "queries")]
+mod carrying_calls;
 #[cfg(test)]
 mod tests;

@@ -4,6 +4,8 @@ use alloc::collections::VecDeque;
 
 use rand_core::Rng;
 
+#[cfg(feature = "queries")]
+use super::calls::Call;
 use super::congestion::{Congestion, INITIAL_WINDOW, MIN_INITIAL_WINDOW};
 use super::sender::{Flow, Lane};
 use crate::base::capability::FLOWS_BIT;
@@ -37,6 +39,9 @@ pub(crate) struct Flows {
     list: VecDeque<Flow>,
     /// When an acknowledgement last arrived after its flow had ended.
     late_ack_at: Option<Instant>,
+    /// The calls that wait until a flow is idle, oldest first.
+    #[cfg(feature = "queries")]
+    waiting_calls: VecDeque<(Origin, Receiver, Call)>,
 }
 
 impl Flows {
@@ -83,9 +88,12 @@ impl Flows {
 
     /// Whether a response to this peer can have a flow.
     pub(crate) fn has_capacity(&self, peer: Origin, lane: Lane) -> bool {
+        (lane != Lane::Delta || self.streams() < MAX_STREAMS) && self.has_flow_for(peer)
+    }
+
+    fn has_flow_for(&self, peer: Origin) -> bool {
         let is_usable = |flow: &Flow| flow.peer == peer || flow.is_idle();
-        (lane != Lane::Delta || self.streams() < MAX_STREAMS)
-            && (self.list.len() < MAX_FLOWS || self.list.iter().any(is_usable))
+        self.list.len() < MAX_FLOWS || self.list.iter().any(is_usable)
     }
 
     /// The flow for a new response, which must have [capacity](Self::has_capacity).
@@ -112,6 +120,36 @@ impl Flows {
         let flow = self.get_mut(peer)?;
         flow.on_response(now, to);
         Some(flow)
+    }
+
+    /// Queues a large request or answer, unless it is being delivered already.
+    #[cfg(feature = "queries")]
+    pub(crate) fn push_call(&mut self, now: Instant, (peer, to): (Origin, Receiver), call: Call) {
+        if let Some(flow) = self.get_mut(peer).filter(|flow| flow.carries(call.id)) {
+            return flow.on_repeated_request(now, to);
+        }
+        let mut waiting = self.waiting_calls.iter();
+        if !waiting.any(|(other, _, it)| *other == peer && it.id == call.id) {
+            self.waiting_calls.push_back((peer, to, call));
+        }
+    }
+
+    /// Passes the waiting calls to flows. They keep their order, so that the peers that have a flow
+    /// cannot keep it busy for ever.
+    #[cfg(feature = "queries")]
+    pub(crate) fn start_calls(&mut self, now: Instant, env: &Env, effects: &mut Effects) {
+        while let Some((peer, mut to, call)) = self.waiting_calls.front().copied()
+            && self.has_flow_for(peer)
+        {
+            self.waiting_calls.pop_front();
+            // A response keeps the address from which it was requested.
+            if let Some(flow) = self.get(peer).filter(|flow| !flow.is_idle()) {
+                to = flow.to;
+            }
+            if let Some(flow) = self.open(now, env, effects, (peer, to)) {
+                flow.push_call(call);
+            }
+        }
     }
 
     /// Ends the turn of the first flow, and returns it.
@@ -147,6 +185,8 @@ impl Flows {
             .retain(|flow| !flow.has_timed_out(env, self.late_ack_at));
         if self.list.is_empty() {
             self.list = VecDeque::new();
+            #[cfg(feature = "queries")]
+            self.waiting_calls.shrink_to_fit();
         }
         self.list.iter_mut().for_each(|flow| flow.on_timeout(env));
         self.set_timer(env.now, env, effects);

@@ -84,6 +84,12 @@ impl Departure {
         !self.knows_cluster && env.now < self.joins_until
     }
 
+    /// Whether the leave began less than one step ago, so that members may not know of it.
+    #[cfg(feature = "unstable-hosting")]
+    pub(crate) fn is_recent(&self, env: &Env) -> bool {
+        env.now - self.began < part(env.config.interval, 4)
+    }
+
     /// Decides whether draining goes on (rule N5c). It outlasts the work by one step, in which the
     /// application can handle the last message that it has taken.
     pub(crate) fn keeps_draining(&mut self, env: &Env, has_work: bool) -> bool {

@@ -5,13 +5,14 @@
 
 use core::time::Duration;
 
-use super::responder::QueryRequest;
+use super::incoming::QueryRequest;
 use crate::base::bounded::Bounded;
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
 use crate::base::query_id::Ticket;
 use crate::base::time::Instant;
 use crate::protocol::trust::Source;
+use crate::wire::request::{GenerationTag, Wanted};
 
 /// The maximum number of deferred requests. Beyond it, the oldest is left to its retransmission.
 const MAX_DEFERRED: usize = 16;
@@ -27,6 +28,8 @@ pub(crate) struct DeferredRequest {
     ticket: Ticket,
     until: Instant,
     waited: Duration,
+    target: Option<GenerationTag>,
+    wanted: Wanted,
     name: Key,
     payload: Value,
 }
@@ -50,6 +53,8 @@ impl Deferred {
             ticket: incoming.ticket,
             until: latest.map_or(until, |latest| latest.min(until)),
             waited: incoming.waited,
+            target: incoming.target,
+            wanted: incoming.wanted,
             name: incoming.name,
             payload,
         });
@@ -84,6 +89,9 @@ impl DeferredRequest {
             ticket: self.ticket,
             left: u16::try_from(left).unwrap_or(u16::MAX),
             waited: self.waited,
+            target: self.target,
+            wanted: self.wanted,
+            span: None,
             name: self.name.clone(),
             payload: self.payload.as_bytes(),
         }

@@ -1,6 +1,7 @@
 //! The queries that a node answers without its application (rule Q9).
 
 use crate::base::key_value::Key;
+use crate::base::query_id::AnswerToken;
 use crate::context::Env;
 
 /// A read-only query from the agent's tools.
@@ -14,10 +15,12 @@ pub(crate) enum Diagnostic {
 }
 
 impl Diagnostic {
-    /// `None` if queries of this topic go to the application.
-    pub(super) fn of(env: &Env, topic: &Key) -> Option<Self> {
+    /// `None` if this query goes to the application.
+    pub(super) fn of(env: &Env, token: AnswerToken, topic: &Key) -> Option<Self> {
+        if !env.config.answer_diagnostics || token.asker == env.own_id {
+            return None;
+        }
         match topic.as_str() {
-            _ if !env.config.answer_diagnostics => None,
             "gossip/ping" => Some(Self::Ping),
             "gossip/reach" => Some(Self::Reach),
             "gossip/health" => Some(Self::Health),

@@ -3,15 +3,18 @@
 use super::Queries;
 use super::diagnostic::Diagnostic;
 use super::finished::Outcome;
+use super::incoming::{Access, Handled, QueryRequest, Reply};
 use super::requester::NoAnswer;
-use super::responder::{Access, Handled, QueryRequest, Reply};
 use crate::base::logging::log_limited;
 use crate::base::origin::Origin;
-use crate::base::query_id::AnswerToken;
-use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, QueryResponse, count};
+use crate::base::query_id::{AnswerToken, PayloadId};
+use crate::context::{
+    Effects, Env, Members, Outgoing, QueryOutgoing, QueryResponse, Receiver, count,
+};
 use crate::protocol::trust::Source;
-use crate::wire::datagram::{Datagram, read_query};
+use crate::wire::datagram::Datagram;
 use crate::wire::message::{FailureCause, Message};
+use crate::wire::request::Progress;
 
 /// What the node has to do after a query message has been handled.
 #[must_use]
@@ -38,34 +41,52 @@ impl Queries {
     ) -> FollowUp {
         let body = datagram.items.bytes();
         let sender = source.sender;
-        let (ticket, reason) = match datagram.message {
-            Message::Ask { ticket, left } => {
-                let Some((name, payload)) = read_query(body) else {
-                    return FollowUp::None;
-                };
-                let request = QueryRequest {
-                    ticket,
-                    left,
-                    waited: self.queue_time,
-                    name,
-                    payload,
-                };
-                return self.on_request(env, members, effects, source, access, request);
-            }
+        if let Some(request) = QueryRequest::read(datagram.message, body, self.queue_time) {
+            return self.on_request(env, members, effects, source, access, request);
+        }
+        let requester = &mut self.requester;
+        match datagram.message {
             Message::Answer { ticket } => {
-                self.requester
-                    .on_answer(env, effects, sender.id, ticket, body);
-                return FollowUp::None;
+                requester.on_answer(env, effects, sender.id, ticket, body)
             }
-            Message::QueryRefusal { ticket } => (ticket, NoAnswer::Refused),
-            Message::QueryFailure { ticket, cause } => match cause {
-                FailureCause::Forgotten => (ticket, NoAnswer::AnswerLost),
-                FailureCause::AnswerTooLarge => (ticket, NoAnswer::AnswerTooLarge),
+            Message::AnswerPart { ticket, span } => {
+                requester.on_answer_part(effects, sender.id, ticket, span, body);
+            }
+            Message::QueryRefusal { ticket } => {
+                requester.on_no_answer(effects, sender, ticket, NoAnswer::Refused);
+            }
+            Message::QueryFailure { ticket, cause } => {
+                requester.on_no_answer(effects, sender, ticket, no_answer(cause));
+            }
+            Message::QueryProgress { ticket, progress } => match progress {
+                Progress::Taken => requester.on_taken(sender, ticket),
+                Progress::Incomplete => {
+                    // The advertised address may be unreachable behind a NAT (rule Q3).
+                    let to = if access.is_trusted() {
+                        Receiver::Peer(source.address, sender)
+                    } else {
+                        Receiver::Member(sender.id)
+                    };
+                    requester.on_incomplete(effects, sender, to, ticket);
+                }
             },
-            _ => return FollowUp::None,
-        };
-        self.requester.on_no_answer(effects, sender, ticket, reason);
+            _ => {}
+        }
         FollowUp::None
+    }
+
+    /// Passes a response to a request of this node to itself.
+    pub(crate) fn on_own_reply(&mut self, effects: &mut Effects, reply: Reply) {
+        let reason = match reply.outcome {
+            Outcome::Pending(_) => return self.requester.on_taken(reply.to.sender, reply.ticket),
+            Outcome::Refused => NoAnswer::Refused,
+            Outcome::Failed(cause) => no_answer(cause),
+            Outcome::Answered { .. } | Outcome::AnsweredInParts => {
+                return debug_assert!(false, "its answer is not cached");
+            }
+        };
+        self.requester
+            .on_no_answer(effects, reply.to.sender, reply.ticket, reason);
     }
 
     /// Handles a request that has just arrived, or whose source has just been validated.
@@ -88,15 +109,15 @@ impl Queries {
             Access::Unavailable => return FollowUp::None,
             Access::Unauthorised => {
                 // The request waits until its source is validated (rule Q5), but a duplicate must
-                // not outlast the record of its original (rule Q4).
-                if members.table.is_live_under(id, generation) {
+                // not outlast the record of its original (rule Q4). A flow repeats a part.
+                if request.span.is_none() && members.table.is_live_under(id, generation) {
                     let latest = self.responder.deadline(token);
                     self.deferred.push(env.now, source, request, latest);
                 }
                 return FollowUp::Validate;
             }
         }
-        let diagnostic = Diagnostic::of(env, &request.name);
+        let diagnostic = Diagnostic::of(env, token, &request.name);
         let topic = request.name.clone();
         let responder = &mut self.responder;
         match responder.on_request(env, effects, source, access, request) {
@@ -135,13 +156,27 @@ impl Queries {
     }
 }
 
+const fn no_answer(cause: FailureCause) -> NoAnswer {
+    match cause {
+        FailureCause::Forgotten => NoAnswer::AnswerLost,
+        FailureCause::AnswerTooLarge => NoAnswer::AnswerTooLarge,
+    }
+}
+
 impl Reply {
     /// Queues the response.
     pub(crate) fn send(self, effects: &mut Effects) {
         let response = match self.outcome {
             Outcome::Answered { number, .. } => QueryResponse::Answer { number },
+            Outcome::AnsweredInParts => {
+                return effects.send(Outgoing::Query(QueryOutgoing::Parts {
+                    to: Receiver::Peer(self.to.address, self.to.sender),
+                    id: PayloadId::Answer(self.ticket),
+                }));
+            }
             Outcome::Refused => QueryResponse::Refusal,
             Outcome::Failed(cause) => QueryResponse::Failure(cause),
+            Outcome::Pending(progress) => QueryResponse::Progress(progress),
         };
         effects.send(Outgoing::Query(QueryOutgoing::Response {
             to: self.to.address,

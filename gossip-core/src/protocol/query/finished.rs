@@ -15,6 +15,7 @@ use crate::base::query_id::{AnswerToken, Ticket};
 use crate::base::time::Instant;
 use crate::context::Env;
 use crate::wire::message::FailureCause;
+use crate::wire::request::Progress;
 
 /// The maximum number of records, at about 90 bytes each.
 const MAX_RECORDS: usize = 1 << 18;
@@ -37,7 +38,7 @@ pub(super) fn linger(env: &Env) -> Duration {
 }
 
 /// What distinguishes two requests of a member that have the same ticket.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Signature {
     /// The generation of the requester.
     pub(super) generation: Generation,
@@ -45,7 +46,7 @@ pub(super) struct Signature {
     pub(super) digest: u32,
 }
 
-/// How a request has ended.
+/// What a response says about a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// `number` identifies the answer in the cache. `is_short` is whether it is no longer than the
@@ -54,9 +55,13 @@ pub(super) enum Outcome {
         number: u32,
         is_short: bool,
     },
+    /// The answer exceeds a datagram.
+    AnsweredInParts,
     /// The application has not seen it, and never will.
     Refused,
     Failed(FailureCause),
+    /// It has not ended, so this is never recorded.
+    Pending(Progress),
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -5,8 +5,13 @@
 //! - A request travels only between the two generations that were current when it first left. A
 //!   restarted target would serve it a second time (rule Q4).
 //! - A target counts as having refused only if it cannot have served the request (rule Q7).
+//! - A request of a host holds its slot only until the target's application has taken it, so that
+//!   the handler's own requests never wait for it (rule Q12).
 //! - Starting, answering and ending a request take O(log n) for n open ones.
 
+mod transmission;
+
+use alloc::boxed::Box;
 #[cfg(feature = "unstable-hosting")]
 use alloc::collections::VecDeque;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -16,9 +21,10 @@ use core::time::Duration;
 use siphasher::sip::SipHasher13;
 use smallvec::SmallVec;
 
-use super::finished::linger;
+use super::assembly::Assembly;
+use super::budgets::{Budget, Budgets, Slots};
 use super::schedule::{Attempt, Lane, Schedule};
-use super::tally::Tally;
+use super::sizes::fits_datagram;
 use super::targets::{choose, has_stopped_serving, is_up};
 use super::tickets::{TicketTime, Tickets};
 use crate::api::command::CommandError;
@@ -26,15 +32,11 @@ use crate::api::event::Event;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
-use crate::base::query_id::{MAX_QUERIES, MAX_QUERY_TIMEOUT, QueryId, Targets, Ticket};
-use crate::base::time::{Instant, part};
-use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, Timer};
+use crate::base::query_id::{PayloadId, QueryId, Targets, Ticket};
+use crate::base::time::Instant;
+use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, Receiver, Timer};
 use crate::model::membership::{MemberState, Record, Table};
-
-/// From this number of open queries on, each budget shrinks to [`MIN_QUERY_BUDGET`]. That bounds
-/// the memory when many members fail at once.
-const QUERY_PRESSURE_THRESHOLD: usize = 8 * MAX_QUERIES;
-const MIN_QUERY_BUDGET: usize = 32;
+use crate::wire::request::Span;
 
 /// A smaller step of the wall clock is the rounding of its readings, not a sleep of the host.
 const MIN_SLEEP: Duration = Duration::from_millis(10);
@@ -56,30 +58,10 @@ struct Open {
     queries: BTreeMap<u64, Query>,
     numbers: BTreeMap<QueryId, u64>,
     deadlines: BTreeSet<(Instant, u64)>,
-    budgets: Tally<Budget>,
+    budgets: Budgets,
     /// The results that [`Requester::poll_result`] has yet to return.
     #[cfg(feature = "unstable-hosting")]
     results: VecDeque<(QueryId, Result<Value, NoAnswer>)>,
-}
-
-/// The limit that a query counts against (rule Q7). Each member has its own, so one that does not
-/// answer blocks no request to another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Budget {
-    Member(NodeId),
-    /// For all queries that do not name exactly one member.
-    Shared,
-}
-
-impl Budget {
-    fn of(targets: &Targets) -> Self {
-        if let Targets::Members(ids) = targets
-            && let [id] = ids.as_slice()
-        {
-            return Self::Member(*id);
-        }
-        Self::Shared
-    }
 }
 
 /// How a query reports what happens to it.
@@ -102,6 +84,9 @@ pub enum NoAnswer {
     NotUp,
     /// It has refused the request, and will never serve it.
     Refused,
+    /// Not all of the large request was sent, so it cannot be served.
+    #[cfg(feature = "unstable-hosting")]
+    Unsent,
     /// Its answer has not arrived in time.
     TimedOut,
     /// It went down, left or restarted after it was asked.
@@ -120,7 +105,11 @@ pub enum NoAnswer {
 struct Query {
     id: QueryId,
     report: Report,
-    budget: Budget,
+    /// `None` once the target has taken the request.
+    slots: Option<Slots>,
+    form: Form,
+    /// A large answer that is arriving.
+    answer: Option<Box<Assembly>>,
     time: TicketTime,
     /// This node's generation when the query began.
     generation: Generation,
@@ -133,6 +122,17 @@ struct Query {
     targets: SmallVec<Target, 1>,
     /// The number of targets whose answers are outstanding.
     awaited: usize,
+}
+
+/// How a query's requests and answers travel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Form {
+    /// It may have several targets, and each request and answer is one datagram.
+    Group,
+    /// It names one member, whose answer may have any size.
+    Single,
+    /// The same, and the request travels in parts. `is_sent` is whether all have left.
+    Large { is_sent: bool },
 }
 
 #[derive(Debug)]
@@ -167,6 +167,26 @@ pub(crate) struct NewQuery<'a> {
     pub(crate) timeout: Duration,
 }
 
+impl NewQuery<'_> {
+    fn form(&self, env: &Env) -> Form {
+        if self.targets.only_member().is_none() {
+            Form::Group
+        } else if fits_datagram(env, Some(&self.name), &self.payload) {
+            Form::Single
+        } else {
+            Form::Large { is_sent: false }
+        }
+    }
+
+    fn budget(&self, env: &Env) -> Budget {
+        match self.targets.only_member() {
+            None => Budget::Shared,
+            Some(to) if self.report == Report::Events => Budget::Member(to),
+            Some(to) => Budget::of_request(env, to, &self.name, &self.payload),
+        }
+    }
+}
+
 impl Requester {
     /// `key` encrypts the numbers in tickets, and must be unknown to peers.
     pub(crate) fn new(key: SipHasher13) -> Self {
@@ -192,8 +212,8 @@ impl Requester {
         if self.open.numbers.contains_key(&query.id) {
             return Err(CommandError::QueryOpen(query.id));
         }
-        let budget = Budget::of(query.targets);
-        if !self.has_slot(budget) {
+        let budget = query.budget(env);
+        if !self.has_slot(&budget) {
             return Err(CommandError::TooManyQueries);
         }
         let ids = choose(env, &members.table, query.targets);
@@ -204,16 +224,23 @@ impl Requester {
         };
         let mut targets = SmallVec::with_capacity(ids.len());
         let mut awaited = 0_usize;
+        let mut form = query.form(env);
         for (id, number) in ids.into_iter().zip(first..) {
             let mut state = TargetState::Missing(NoAnswer::NotUp);
-            if members.table.get(id).is_some_and(|it| is_up(env, it)) {
+            // Only a host may ask its own node, and delivers that request itself.
+            let is_own = id == env.own_id && query.report != Report::Events;
+            if is_own || members.table.get(id).is_some_and(|it| is_up(env, it)) {
                 let attempt = Attempt {
                     lane,
                     times: 0,
                     at: env.now,
                     number,
                 };
-                self.schedule.insert(attempt);
+                if is_own {
+                    form = Form::Single;
+                } else {
+                    self.schedule.insert(attempt);
+                }
                 state = TargetState::Awaited(attempt);
                 awaited = awaited.saturating_add(1);
             }
@@ -223,14 +250,16 @@ impl Requester {
                 state,
             });
         }
-        let until = env.now + query.timeout.min(MAX_QUERY_TIMEOUT);
+        let until = env.now + query.timeout;
         self.open.numbers.insert(query.id, first);
         self.open.deadlines.insert((until, first));
-        self.open.budgets.add(budget);
+        let slots = self.open.budgets.take(budget, query.payload.len());
         let query = Query {
             id: query.id,
             report: query.report,
-            budget,
+            slots: Some(slots),
+            form,
+            answer: None,
             time: self.tickets.time(env),
             generation: env.generation,
             name: query.name,
@@ -254,12 +283,17 @@ impl Requester {
     }
 
     /// Whether another query of this budget may begin.
-    pub(crate) fn has_slot(&self, budget: Budget) -> bool {
-        let limit = match self.open.queries.len() {
-            QUERY_PRESSURE_THRESHOLD.. => MIN_QUERY_BUDGET,
-            _ => MAX_QUERIES,
-        };
-        self.open.budgets.get(&budget) < limit
+    pub(crate) fn has_slot(&self, budget: &Budget) -> bool {
+        self.open.budgets.has_slot(budget)
+    }
+
+    /// The ticket of an open request of this node to itself.
+    #[cfg(feature = "unstable-hosting")]
+    pub(super) fn own_ticket(&self, env: &Env, id: QueryId) -> Option<Ticket> {
+        let number = *self.open.numbers.get(&id)?;
+        let query = self.open.queries.get(&number)?;
+        let is_own = query.report == Report::Result && query.targets.first()?.id == env.own_id;
+        is_own.then(|| self.tickets.ticket(query.time, number))
     }
 
     /// Records a forward step of the wall clock, which may be a sleep of the host (rule Q4).
@@ -298,7 +332,8 @@ impl Requester {
         // A leaving member is given up only now, because its announcement can overtake its answer
         // or its refusal.
         let record = target.live_record(&members.table);
-        let Some(record) = record.filter(|record| !has_stopped_serving(record)) else {
+        let is_answering = query.answer.is_some();
+        let Some(record) = record.filter(|it| is_answering || !has_stopped_serving(it)) else {
             let reason = target.reason_if_gone();
             return self.give_up(effects, position, reason);
         };
@@ -313,11 +348,21 @@ impl Requester {
         target.generation = Some(record.log().generation());
         target.state = TargetState::Awaited(attempt);
         self.schedule.insert(attempt);
-        effects.send(Outgoing::Query(QueryOutgoing::Ask {
-            to: target.id,
-            ticket: self.tickets.ticket(query.time, attempt.number),
-            attempt: attempt.times,
-        }));
+        let ticket = self.tickets.ticket(query.time, attempt.number);
+        // Later attempts of a large request only ask for its state.
+        let message = if attempt.times == 1 && matches!(query.form, Form::Large { .. }) {
+            QueryOutgoing::Parts {
+                to: Receiver::Member(target.id),
+                id: PayloadId::Request(ticket),
+            }
+        } else {
+            QueryOutgoing::Ask {
+                to: target.id,
+                ticket,
+                attempt: attempt.times,
+            }
+        };
+        effects.send(Outgoing::Query(message));
     }
 
     fn position_of(&self, number: u64) -> Option<Position> {
@@ -347,7 +392,13 @@ impl Requester {
         })
     }
 
-    /// Handles an answer. Reports it if the ticket is this member's and it has not answered yet.
+    /// The request that has this ticket, if it went to this member and has no answer yet.
+    fn find_unanswered(&self, from: NodeId, ticket: Ticket) -> Option<(Position, &Query, &Target)> {
+        self.find(ticket)
+            .filter(|(_, _, target)| target.id == from && target.state != TargetState::Answered)
+    }
+
+    /// Handles an answer of one datagram.
     pub(crate) fn on_answer(
         &mut self,
         env: &Env,
@@ -356,16 +407,67 @@ impl Requester {
         ticket: Ticket,
         payload: &[u8],
     ) {
-        let Some((position, query, target)) = self.find(ticket) else {
+        let Some((position, query, target)) = self.find_unanswered(from, ticket) else {
             return;
         };
-        if target.id != from || target.state == TargetState::Answered {
-            return;
-        }
         let Ok(payload) = Value::new(payload) else {
             return;
         };
-        let state = target.state;
+        // The time of a transfer says nothing about that of other requests.
+        if let TargetState::Awaited(attempt) = target.state
+            && !matches!(query.form, Form::Large { .. })
+        {
+            self.schedule.on_answer(env.now, &attempt);
+        }
+        self.report_answer(effects, position, from, payload);
+    }
+
+    /// Handles a part of a large answer.
+    pub(super) fn on_answer_part(
+        &mut self,
+        effects: &mut Effects,
+        from: NodeId,
+        ticket: Ticket,
+        span: Span,
+        part: &[u8],
+    ) -> Option<()> {
+        let (position, ..) = self.find_unanswered(from, ticket)?;
+        let query = self.open.queries.get_mut(&position.query)?;
+        if query.form == Form::Group {
+            return None;
+        }
+        let (size, _) = span.locate(part.len())?;
+        let assembly = query
+            .answer
+            .get_or_insert_with(|| Box::new(Assembly::new(size)));
+        let payload = assembly.add(span, part)?;
+        self.report_answer(effects, position, from, payload);
+        Some(())
+    }
+
+    /// Handles the answer to a request of this node to itself.
+    pub(super) fn on_whole_answer(
+        &mut self,
+        effects: &mut Effects,
+        from: NodeId,
+        ticket: Ticket,
+        payload: Value,
+    ) {
+        if let Some((position, ..)) = self.find_unanswered(from, ticket) {
+            self.report_answer(effects, position, from, payload);
+        }
+    }
+
+    fn report_answer(
+        &mut self,
+        effects: &mut Effects,
+        position: Position,
+        from: NodeId,
+        payload: Value,
+    ) {
+        let Some(query) = self.open.queries.get(&position.query) else {
+            return;
+        };
         match query.report {
             Report::Events => effects.emit(Event::Answer {
                 query: query.id,
@@ -378,10 +480,51 @@ impl Requester {
                 self.open.results.push_back(result);
             }
         }
-        if let TargetState::Awaited(attempt) = state {
-            self.schedule.on_answer(env.now, &attempt);
-        }
         self.settle_target(effects, position, TargetState::Answered);
+    }
+
+    /// Frees the slot of a host's request that the target's application has taken (rule Q12).
+    pub(super) fn on_taken(&mut self, from: Origin, ticket: Ticket) {
+        let Some((position, ..)) = self.find_unanswered(from.id, ticket) else {
+            return;
+        };
+        let Some(query) = self.open.queries.get_mut(&position.query) else {
+            return;
+        };
+        if query.report == Report::Events {
+            return;
+        }
+        let Some(slots) = query.slots.take() else {
+            return;
+        };
+        self.open.budgets.free(&slots);
+        // A request to this node itself has not been sent, and is not in the schedule.
+        if let Some(target) = query.targets.get_mut(position.index)
+            && let TargetState::Awaited(attempt) = &mut target.state
+            && attempt.times > 0
+        {
+            self.schedule.remove(attempt);
+            attempt.lane = Lane::Taken;
+            self.schedule.insert(*attempt);
+        }
+    }
+
+    /// Sends a large request again, because its target lacks parts. That has no effect while its flow
+    /// still delivers it.
+    pub(super) fn on_incomplete(
+        &self,
+        effects: &mut Effects,
+        from: Origin,
+        to: Receiver,
+        ticket: Ticket,
+    ) {
+        if let Some((_, query, target)) = self.find_unanswered(from.id, ticket)
+            && matches!(query.form, Form::Large { .. })
+            && target.generation == Some(from.generation)
+        {
+            let id = PayloadId::Request(ticket);
+            effects.send(Outgoing::Query(QueryOutgoing::Parts { to, id }));
+        }
     }
 
     /// Handles a target's notice that it will not answer, and stops waiting for it (rule Q7).
@@ -398,7 +541,7 @@ impl Requester {
         if !matches!(target.state, TargetState::Awaited(_)) || target.id != from.id {
             return;
         }
-        if target.generation != Some(from.generation) {
+        if target.generation.is_some_and(|it| it != from.generation) {
             reason = NoAnswer::MemberLost;
         }
         if reason == NoAnswer::Refused && query.report == Report::Events {
@@ -491,6 +634,12 @@ impl Requester {
             #[cfg(feature = "unstable-hosting")]
             Report::Result => {
                 if let Some((_, reason)) = missing.next() {
+                    let is_unsent = query.form == Form::Large { is_sent: false };
+                    let reason = match reason {
+                        NoAnswer::TimedOut | NoAnswer::AnswerLost if is_unsent => NoAnswer::Unsent,
+                        NoAnswer::MemberLost if is_unsent => NoAnswer::NotUp,
+                        reason => reason,
+                    };
                     self.open.results.push_back((query.id, Err(reason)));
                 }
             }
@@ -501,7 +650,9 @@ impl Requester {
         let query = self.open.queries.remove(&first)?;
         self.open.numbers.remove(&query.id);
         self.open.deadlines.remove(&(query.until, first));
-        self.open.budgets.remove(&query.budget);
+        if let Some(slots) = &query.slots {
+            self.open.budgets.free(slots);
+        }
         for target in &query.targets {
             if let TargetState::Awaited(attempt) = &target.state {
                 self.schedule.remove(attempt);
@@ -534,33 +685,6 @@ impl Requester {
             self.open = Open::default();
             self.schedule.release();
         }
-    }
-
-    /// The topic, payload and remaining milliseconds of a ticket's request. `None` if it is no
-    /// longer awaited, or may not be sent.
-    pub(super) fn request(
-        &self,
-        now: Instant,
-        env: &Env,
-        table: &Table,
-        ticket: Ticket,
-    ) -> Option<(&Key, &Value, u16)> {
-        let (_, query, target) = self.find(ticket)?;
-        let TargetState::Awaited(attempt) = target.state else {
-            return None;
-        };
-        if query.generation != env.generation || target.live_record(table).is_none() {
-            return None;
-        }
-        // Half of the time for which the target keeps the ticket allows for small clock steps, and
-        // the other half for the request's delay.
-        let slept = self.slept.saturating_sub(query.slept);
-        let is_remembered = now + slept < query.until + part(linger(env), 2);
-        if attempt.times > 1 && !is_remembered {
-            return None;
-        }
-        let left = u16::try_from((query.until - now).as_millis()).ok()?;
-        (left > 0).then_some((&query.name, &query.payload, left))
     }
 }
 

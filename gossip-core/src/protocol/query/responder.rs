@@ -1,160 +1,67 @@
 //! Incoming requests.
 //!
-//! A request is *open* until the application answers it or its deadline passes. It is then
-//! [finished](super::finished), and each retransmission gets the same response.
+//! A request is [open](super::open) until the application answers it, it is refused, or its deadline
+//! passes. It is then [finished](super::finished), and each retransmission gets the same response.
 //!
 //! # Invariants
 //!
-//! - A request is emitted at most once, however often it arrives (rule Q4).
-//! - A request is never both emitted and refused, in either order (rule Q7).
+//! - A request is delivered at most once, however often it arrives (rules Q4, Q4b).
+//! - A request is never both delivered and refused, in either order (rule Q7).
+//! - No byte of a large payload is kept before all of it is admitted (rule Q11).
 //! - Each operation takes O(log n) for n open or finished requests, amortised.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+#[cfg(feature = "unstable-hosting")]
+mod hosted;
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use core::hash::Hasher;
 use core::time::Duration;
 
-use siphasher::sip::SipHasher13;
-
+use super::assembly::Assembly;
 use super::diagnostic::Diagnostic;
 use super::finished::{Finished, Outcome, Record, Signature};
-use super::tally::Tally;
+use super::incoming::{Access, Handled, QueryRequest, Reply};
+use super::large_answers::{LargeAnswer, LargeAnswers};
+use super::open::{Open, OpenRequest, Stage};
+use super::shares::Usage;
+use super::sizes::fits_datagram;
+use super::topics::{Queued, Topics};
 use crate::api::command::CommandError;
 use crate::api::event::Event;
-use crate::base::identity::NodeId;
-use crate::base::key_value::{Key, Value};
-use crate::base::query_id::{AnswerToken, MAX_QUERY_TIMEOUT, TICKET_BYTES, Ticket};
+use crate::base::key_value::Value;
+use crate::base::query_id::{AnswerToken, TICKET_BYTES, Ticket};
 use crate::base::time::{Instant, part};
-use crate::context::{Effects, Env};
+use crate::context::{Effects, Env, Timer};
 use crate::protocol::trust::Source;
 use crate::wire::message::FailureCause;
-
-/// The slots for open requests. One member can fill a third of them with one topic.
-const REQUEST_SLOTS: usize = 3072;
+use crate::wire::request::{GenerationTag, Progress, Wanted};
+#[cfg(feature = "unstable-hosting")]
+pub use hosted::TakenRequest;
 
 /// The maximum number of answers that wait for address validation. A further one is sent when its
 /// request is retransmitted.
 const MAX_HELD_ANSWERS: usize = 1024;
 
+const FORGOTTEN: Outcome = Outcome::Failed(FailureCause::Forgotten);
+
 /// The requests that this node has received. See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Responder {
     open: Open,
+    pub(crate) topics: Topics,
     finished: Finished,
+    large_answers: LargeAnswers,
     /// The answers that wait for address validation, with the deadlines of their requests.
     held: BTreeMap<AnswerToken, (Reply, Instant)>,
-    /// When an answer was last given or requested again.
+    /// When an answer to another member was last given or requested again.
     answered_at: Option<Instant>,
-    /// The only topics that have a consumer. `None` if the application reads all queries.
-    served: Option<BTreeSet<Key>>,
-    /// Whether a request of this node to itself is unanswered. The host keeps those.
-    has_own_requests: bool,
-}
-
-/// The requests that the application has yet to answer.
-#[derive(Debug, Default)]
-struct Open {
-    requests: BTreeMap<AnswerToken, OpenRequest>,
-    deadlines: BTreeSet<(Instant, AnswerToken)>,
-    by_requester: Tally<NodeId>,
-    by_topic: Tally<Key>,
-}
-
-#[derive(Debug)]
-struct OpenRequest {
-    /// The source of the latest retransmission.
-    source: Source,
-    signature: Signature,
-    topic: Key,
-    /// The size of its topic and payload, in bytes.
-    size: usize,
-    /// The latest time at which the requester may stop waiting.
-    until: Instant,
-    /// How long before `until` it may do so, because the request has waited in the socket.
+    /// When a consumer last took another member's request from the queue of its topic.
     #[cfg(feature = "unstable-hosting")]
-    waited: Duration,
+    served_at: Option<Instant>,
 }
 
-/// A decoded request.
-#[derive(Debug)]
-pub(crate) struct QueryRequest<'a> {
-    pub(crate) ticket: Ticket,
-    /// The milliseconds that were left for the answer when it was sent.
-    pub(crate) left: u16,
-    /// How long it may have waited in the socket.
-    pub(crate) waited: Duration,
-    pub(crate) name: Key,
-    pub(crate) payload: &'a [u8],
-}
-
-impl QueryRequest<'_> {
-    pub(super) fn timeout(&self) -> Duration {
-        Duration::from_millis(self.left.into()).min(MAX_QUERY_TIMEOUT)
-    }
-
-    /// The hash of the topic and the payload. It never leaves this node.
-    fn digest(&self) -> u32 {
-        let mut hasher = SipHasher13::new();
-        hasher.write(self.name.as_str().as_bytes());
-        // No text has this byte, so it separates the two.
-        hasher.write_u8(0xff);
-        hasher.write(self.payload);
-        let [a, b, c, d, ..] = hasher.finish().to_le_bytes();
-        u32::from_le_bytes([a, b, c, d])
-    }
-}
-
-/// Whether a request from a source may be delivered to the application.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Access {
-    Granted,
-    /// The source address is not known to belong to the member.
-    Unauthorised,
-    /// This node is leaving. It repeats its answers, and refuses new requests, so that the
-    /// requester can turn elsewhere.
-    Closed,
-    /// This node is not up yet. It ignores the request, which is retransmitted.
-    Unavailable,
-}
-
-/// A response that is ready to send.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Reply {
-    pub(crate) to: Source,
-    pub(crate) ticket: Ticket,
-    pub(super) outcome: Outcome,
-}
-
-impl Reply {
-    /// Whether it is no longer than the request, so that it may go to an unvalidated address.
-    pub(crate) const fn is_short(&self) -> bool {
-        match self.outcome {
-            Outcome::Answered { is_short, .. } => is_short,
-            Outcome::Refused | Outcome::Failed(_) => true,
-        }
-    }
-
-    const fn token(&self) -> AnswerToken {
-        AnswerToken {
-            asker: self.to.sender.id,
-            ticket: self.ticket,
-        }
-    }
-}
-
-/// What has become of an incoming request.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Handled {
-    /// It is new and open, and has been emitted unless it is a [`Diagnostic`].
-    Opened,
-    /// It is new, and has been refused. There is no response if the refusal cannot be remembered.
-    Refused(Option<Reply>),
-    /// It was finished before, and gets the same response again.
-    Repeated(Reply),
-    /// It is open already, or its requester no longer waits.
-    Ignored,
-}
-
+// Arrival.
 impl Responder {
     /// Handles a request from an authorised source.
     pub(crate) fn on_request(
@@ -174,8 +81,25 @@ impl Responder {
             generation: source.sender.generation,
             digest: request.digest(),
         };
-        if let Some(handled) = self.on_known(env, source, token, signature) {
-            return handled;
+        let reply = |outcome| Reply {
+            to: source,
+            ticket: token.ticket,
+            outcome,
+        };
+        if let Some(known) = self.signature(token, signature) {
+            if known != signature {
+                // Another request has this ticket, and its answer must not be taken for this one's.
+                return Handled::Refused(Some(reply(Outcome::Refused)));
+            }
+            return match self.repeat_outcome(env, token) {
+                Some(outcome) => Handled::Repeated(reply(outcome)),
+                None => self.on_open_request(env, effects, source, access, &request),
+            };
+        }
+        let own = GenerationTag::of(env.generation);
+        if request.target.is_some_and(|target| target != own) {
+            // An earlier process may have served it.
+            return Handled::Repeated(reply(FORGOTTEN));
         }
         // A requester that is still waiting sends the request again.
         if request.timeout() <= request.waited {
@@ -184,95 +108,229 @@ impl Responder {
         if self.finished.is_full() {
             return Handled::Refused(None);
         }
-        let until = env.now + request.timeout();
-        let is_diagnostic = Diagnostic::of(env, &request.name).is_some();
-        let has_consumer = is_diagnostic || self.is_served(&request.name);
-        if access == Access::Closed || !has_consumer || !self.has_slot(token.asker, &request.name) {
-            let reply = self.finish(env, source, token, signature, until, Outcome::Refused);
-            return Handled::Refused(Some(reply));
+        if request.is_poll() && access == Access::Granted {
+            return Handled::Repeated(reply(Outcome::Pending(Progress::Incomplete)));
         }
-        let Ok(payload) = Value::new(request.payload) else {
-            return Handled::Ignored;
+        let located = request.span.and_then(|it| it.locate(request.payload.len()));
+        let large_size = located.map_or(0, |(size, _)| size);
+        if let Err(refusal) = self.admit(env, source, access, signature, &request, large_size) {
+            return Handled::Refused(Some(refusal));
+        }
+        if request.span.is_some() {
+            let stage = Stage::Arriving {
+                assembly: Box::new(Assembly::new(large_size)),
+                active: env.now,
+            };
+            self.set_stage(effects, token, stage);
+            return self.on_open_request(env, effects, source, access, &request);
+        }
+        let payload = Value::small(request.payload).unwrap_or_default();
+        self.deliver(env, effects, token, payload);
+        Handled::Opened
+    }
+
+    /// The signature of the request that has this ticket, if any may have arrived. A summary
+    /// matches that of the `new` one.
+    fn signature(&self, token: AnswerToken, new: Signature) -> Option<Signature> {
+        if let Some(open) = self.open.get(token) {
+            Some(open.signature)
+        } else if let Some(record) = self.finished.get(token) {
+            Some(record.signature)
+        } else {
+            let summary = self.finished.summary_deadline(token, Some(new.generation));
+            summary.map(|_| new)
+        }
+    }
+
+    /// The outcome to repeat for a known request. `None` if it is open.
+    fn repeat_outcome(&mut self, env: &Env, token: AnswerToken) -> Option<Outcome> {
+        if self.open.get(token).is_some() {
+            return None;
+        }
+        let outcome = self.finished.get(token).map_or(FORGOTTEN, |it| it.outcome);
+        let is_kept = match outcome {
+            Outcome::Answered { number, .. } => self.finished.answer(number).is_some(),
+            Outcome::AnsweredInParts => self.large_answers.on_requested(env.now, token),
+            Outcome::Refused | Outcome::Failed(_) | Outcome::Pending(_) => return Some(outcome),
         };
+        if !is_kept {
+            return Some(FORGOTTEN);
+        }
+        self.answered_at = Some(env.now);
+        Some(outcome)
+    }
+
+    /// Opens a new request, or refuses it. `large_size` is zero for a payload that fits a datagram.
+    fn admit(
+        &mut self,
+        env: &Env,
+        source: Source,
+        access: Access,
+        signature: Signature,
+        request: &QueryRequest<'_>,
+        large_size: usize,
+    ) -> Result<(), Reply> {
+        let token = AnswerToken {
+            asker: source.sender.id,
+            ticket: request.ticket,
+        };
+        let until = env.now + request.timeout();
+        let mut size = request.name.as_str().len();
+        if request.span.is_none() {
+            size = size.saturating_add(request.payload.len());
+        }
         let open = OpenRequest {
             source,
             signature,
             topic: request.name.clone(),
-            size: request
-                .name
-                .as_str()
-                .len()
-                .saturating_add(request.payload.len()),
+            wanted: request.wanted,
+            size,
             until,
-            #[cfg(feature = "unstable-hosting")]
-            waited: request.waited,
+            expiry: until - request.waited,
+            timeout: request.timeout(),
+            usage: Usage {
+                open: 1,
+                unread: 1,
+                bytes: large_size,
+            },
+            stage: Stage::Emitted,
+            review: None,
         };
-        self.open.insert(token, open);
-        if !is_diagnostic {
-            effects.emit(Event::Query {
-                from: token.asker,
-                token,
-                name: request.name,
-                payload,
-            });
+        let is_diagnostic = Diagnostic::of(env, token, &request.name).is_some();
+        let has_consumer = is_diagnostic || self.topics.has_consumer(&request.name);
+        if access == Access::Granted && has_consumer && self.open.try_insert(token, open) {
+            return Ok(());
         }
+        Err(self.finish(env, source, token, signature, until, Outcome::Refused))
+    }
+
+    /// Handles a part or a retransmission of an open request.
+    fn on_open_request(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        source: Source,
+        access: Access,
+        request: &QueryRequest<'_>,
+    ) -> Handled {
+        let token = AnswerToken {
+            asker: source.sender.id,
+            ticket: request.ticket,
+        };
+        let Some(open) = self.open.get_mut(token) else {
+            return Handled::Ignored;
+        };
+        open.source = source;
+        if open.wanted != Wanted::SmallAnswer {
+            open.wanted = request.wanted;
+        }
+        let progress = match (&mut open.stage, request.span) {
+            (Stage::Arriving { .. }, _) if access == Access::Closed => {
+                return Handled::Refused(self.close(env, token, Outcome::Refused));
+            }
+            (Stage::Arriving { assembly, active }, Some(span)) => {
+                *active = env.now;
+                if let Some(payload) = assembly.add(span, request.payload) {
+                    return self.on_assembled(env, effects, token, request, payload);
+                }
+                request.is_poll().then_some(Progress::Incomplete)
+            }
+            (Stage::Taken, _) => {
+                (request.wanted == Wanted::ReceiptAndAnswer).then_some(Progress::Taken)
+            }
+            _ => None,
+        };
+        progress.map_or(Handled::Ignored, |progress| {
+            Handled::Repeated(Reply {
+                to: source,
+                ticket: token.ticket,
+                outcome: Outcome::Pending(progress),
+            })
+        })
+    }
+
+    /// Delivers a large request, unless its consumer has gone while it was arriving.
+    fn on_assembled(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        token: AnswerToken,
+        request: &QueryRequest<'_>,
+        payload: Value,
+    ) -> Handled {
+        let is_diagnostic = Diagnostic::of(env, token, &request.name).is_some();
+        if !is_diagnostic && !self.topics.has_consumer(&request.name) {
+            return Handled::Refused(self.close(env, token, Outcome::Refused));
+        }
+        self.deliver(env, effects, token, payload);
         Handled::Opened
     }
 
-    /// Handles a request whose ticket may have arrived before. `None` if it has not.
-    fn on_known(
-        &mut self,
-        env: &Env,
-        source: Source,
-        token: AnswerToken,
-        signature: Signature,
-    ) -> Option<Handled> {
-        let reply = |outcome| Reply {
-            to: source,
-            ticket: token.ticket,
-            outcome,
+    /// Passes an open request to the queue of its topic, or else emits it.
+    fn deliver(&mut self, env: &Env, effects: &mut Effects, token: AnswerToken, payload: Value) {
+        let Some(open) = self.open.get_mut(token) else {
+            return;
         };
-        let (known, outcome) = if let Some(open) = self.open.requests.get(&token) {
-            (open.signature, None)
-        } else if let Some(record) = self.finished.get(token) {
-            (record.signature, Some(record.outcome))
-        } else {
-            self.finished
-                .summary_deadline(token, Some(signature.generation))?;
-            (signature, Some(Outcome::Failed(FailureCause::Forgotten)))
-        };
-        if known.digest != signature.digest || known.generation != signature.generation {
-            // Another request has this ticket, and its answer must not be taken for this one's.
-            return Some(Handled::Refused(Some(reply(Outcome::Refused))));
+        if Diagnostic::of(env, token, &open.topic).is_some() {
+            return self.open.set_stage(token, Stage::Emitted);
         }
-        let Some(mut outcome) = outcome else {
-            self.open.requests.get_mut(&token)?.source = source;
-            return Some(Handled::Ignored);
+        open.stage = Stage::Emitted;
+        let queued = Queued {
+            token,
+            requester: open.source.sender,
+            payload,
+            stale_at: open.stale_at(),
+            refuse_at: open.refuse_at(),
         };
-        if let Outcome::Answered { number, .. } = outcome {
-            if self.finished.answer(number).is_some() {
-                self.answered_at = Some(env.now);
-            } else {
-                outcome = Outcome::Failed(FailureCause::Forgotten);
+        match self.topics.push(&open.topic, queued) {
+            Ok(number) => self.set_stage(effects, token, Stage::Queued(number)),
+            Err(payload) => {
+                effects.emit(Event::Query {
+                    from: token.asker,
+                    token,
+                    name: open.topic.clone(),
+                    payload,
+                });
+                self.open.set_stage(token, Stage::Emitted);
             }
         }
-        Some(Handled::Repeated(reply(outcome)))
     }
 
-    /// Whether a topic has a consumer.
-    pub(crate) fn is_served(&self, topic: &Key) -> bool {
-        self.served.as_ref().is_none_or(|it| it.contains(topic))
+    /// Moves a request to a stage in which it may have to be refused.
+    fn set_stage(&mut self, effects: &mut Effects, token: AnswerToken, stage: Stage) {
+        self.open.set_stage(token, stage);
+        if let Some(at) = self.open.next_review() {
+            effects.timers.advance(Timer::Refusal, at);
+        }
     }
 
-    /// Whether more slots are free than this requester and this topic use together (rule Q7). A
-    /// flood thus always leaves room for a quieter member or topic.
-    fn has_slot(&self, requester: NodeId, topic: &Key) -> bool {
-        let of_requester = self.open.by_requester.get(&requester);
-        let of_topic = self.open.by_topic.get(topic);
-        let free = REQUEST_SLOTS.saturating_sub(self.open.requests.len());
-        of_requester.saturating_add(of_topic) < free
+    /// Records that the application has a request. Returns the receipt, if one is wanted.
+    pub(crate) fn on_taken(&mut self, token: AnswerToken) -> Option<Reply> {
+        let open = self.open.get(token)?;
+        let is_new = !matches!(open.stage, Stage::Taken);
+        let receipt = (is_new && open.wanted == Wanted::ReceiptAndAnswer).then_some(Reply {
+            to: open.source,
+            ticket: token.ticket,
+            outcome: Outcome::Pending(Progress::Taken),
+        });
+        self.open.set_stage(token, Stage::Taken);
+        receipt
     }
 
+    pub(super) fn is_open(&self, token: AnswerToken) -> bool {
+        self.open.get(token).is_some()
+    }
+
+    /// The deadline of a request that may have arrived before.
+    pub(super) fn deadline(&self, token: AnswerToken) -> Option<Instant> {
+        let open = self.open.get(token).map(|it| it.until);
+        open.or_else(|| self.finished.get(token).map(|it| it.until))
+            .or_else(|| self.finished.summary_deadline(token, None))
+    }
+}
+
+// Responses.
+impl Responder {
     fn finish(
         &mut self,
         env: &Env,
@@ -282,12 +340,15 @@ impl Responder {
         until: Instant,
         outcome: Outcome,
     ) -> Reply {
-        let record = Record {
-            signature,
-            until,
-            outcome,
-        };
-        self.finished.insert(env, token, record);
+        // A request of this node to itself is never retransmitted.
+        if token.asker != env.own_id {
+            let record = Record {
+                signature,
+                until,
+                outcome,
+            };
+            self.finished.insert(env, token, record);
+        }
         Reply {
             to,
             ticket: token.ticket,
@@ -295,22 +356,64 @@ impl Responder {
         }
     }
 
-    /// Finishes the open requests whose deadline has passed.
-    fn expire(&mut self, env: &Env) {
-        while let Some((until, token)) = self.open.deadlines.first().copied()
-            && until <= env.now
-        {
-            self.close(env, token, Outcome::Failed(FailureCause::Forgotten));
+    /// Removes an open request, also from the queue of its topic.
+    pub(super) fn remove(&mut self, token: AnswerToken) -> Option<OpenRequest> {
+        let open = self.open.remove(token)?;
+        if let Stage::Queued(number) = open.stage {
+            self.topics.remove(&open.topic, number);
         }
+        Some(open)
     }
 
     /// Finishes an open request without an answer.
     fn close(&mut self, env: &Env, token: AnswerToken, outcome: Outcome) -> Option<Reply> {
-        let open = self.open.remove(token)?;
+        let open = self.remove(token)?;
         Some(self.finish(env, open.source, token, open.signature, open.until, outcome))
     }
 
-    /// Records the application's answer.
+    /// Finishes the open requests whose deadline has passed.
+    pub(super) fn expire(&mut self, env: &Env) {
+        self.expire_after_pause(env, Duration::ZERO);
+    }
+
+    /// As [`Self::expire`], but keeps their records for up to `pause` longer.
+    fn expire_after_pause(&mut self, env: &Env, pause: Duration) {
+        while let Some(token) = self.open.next_expired(env.now)
+            && let Some(open) = self.remove(token)
+        {
+            let until = (open.until + pause).min(env.now);
+            let outcome = if open.may_be_refused() {
+                Outcome::Refused
+            } else {
+                FORGOTTEN
+            };
+            self.finish(env, open.source, token, open.signature, until, outcome);
+        }
+    }
+
+    /// Refuses the requests that the application cannot have seen, and that would be refused by
+    /// `time`. Sets the timer for the others.
+    pub(crate) fn refuse_unread(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        time: Instant,
+    ) -> Vec<Reply> {
+        let mut refusals = Vec::new();
+        while let Some(token) = self.open.next_to_refuse(time) {
+            refusals.extend(self.close(env, token, Outcome::Refused));
+        }
+        effects.timers.set(Timer::Refusal, self.open.next_review());
+        refusals
+    }
+
+    /// Whether the requester of an open request accepts an answer of any size.
+    pub(super) fn accepts_large_answer(&self, token: AnswerToken) -> bool {
+        let open = self.open.get(token);
+        open.is_some_and(|it| it.wanted != Wanted::SmallAnswer)
+    }
+
+    /// Records the application's answer to another member.
     ///
     /// # Errors
     /// [`CommandError::QuestionOver`] if the request has timed out or was answered.
@@ -321,11 +424,26 @@ impl Responder {
         payload: Value,
     ) -> Result<Reply, CommandError> {
         self.expire(env);
-        let open = self.open.remove(token).ok_or(CommandError::QuestionOver)?;
-        let outcome = Outcome::Answered {
-            // A request has a few more bytes of overhead than an answer.
-            is_short: payload.as_bytes().len() <= open.size,
-            number: self.finished.cache(open.until, payload),
+        let open = self.remove(token).ok_or(CommandError::QuestionOver)?;
+        let outcome = if fits_datagram(env, None, &payload) {
+            Outcome::Answered {
+                // A request has a few more bytes of overhead than an answer.
+                is_short: payload.len() <= open.size,
+                number: self.finished.cache(open.until, payload),
+            }
+        } else {
+            let answer = LargeAnswer {
+                payload,
+                topic: open.topic,
+                generation: open.signature.generation,
+                until: open.until,
+                requested: env.now,
+            };
+            if self.large_answers.insert(token, answer) {
+                Outcome::AnsweredInParts
+            } else {
+                FORGOTTEN
+            }
         };
         self.answered_at = Some(env.now);
         Ok(self.finish(env, open.source, token, open.signature, open.until, outcome))
@@ -336,45 +454,28 @@ impl Responder {
         self.close(env, token, Outcome::Failed(FailureCause::AnswerTooLarge))
     }
 
-    /// Refuses an open request that the application will never see.
-    #[cfg(feature = "unstable-hosting")]
-    pub(crate) fn abandon(&mut self, env: &Env, token: AnswerToken) -> Option<Reply> {
-        self.close(env, token, Outcome::Refused)
-    }
-
-    /// Admits new requests only for these topics, or for all if `None`.
-    #[cfg(feature = "unstable-hosting")]
-    pub(crate) fn set_served(&mut self, topics: Option<BTreeSet<Key>>) {
-        self.served = topics;
-    }
-
-    #[cfg(feature = "unstable-hosting")]
-    pub(crate) const fn served_mut(&mut self) -> Option<&mut BTreeSet<Key>> {
-        self.served.as_mut()
-    }
-
-    #[cfg(feature = "unstable-hosting")]
-    pub(crate) const fn set_own_requests(&mut self, unanswered: usize) {
-        self.has_own_requests = unanswered > 0;
-    }
-
-    /// The earliest time at which the sender of an open request may stop waiting.
-    #[cfg(feature = "unstable-hosting")]
-    pub(crate) fn expiry(&self, token: AnswerToken) -> Option<Instant> {
-        let open = self.open.requests.get(&token)?;
-        Some(open.until - open.waited)
-    }
-
-    /// The deadline of a request that may have arrived before.
-    pub(super) fn deadline(&self, token: AnswerToken) -> Option<Instant> {
-        let open = self.open.requests.get(&token).map(|it| it.until);
-        open.or_else(|| self.finished.get(token).map(|it| it.until))
-            .or_else(|| self.finished.summary_deadline(token, None))
-    }
-
     /// A cached answer.
     pub(super) fn cached(&self, number: u32) -> Option<&Value> {
         self.finished.answer(number)
+    }
+
+    /// The large answer that a requester has yet to receive.
+    #[cfg(feature = "map")]
+    pub(super) fn large_answer(
+        &self,
+        requester: crate::base::origin::Origin,
+        ticket: Ticket,
+    ) -> Option<&Value> {
+        let asker = requester.id;
+        self.large_answers
+            .get(AnswerToken { asker, ticket }, requester.generation)
+    }
+
+    /// Drops a large answer, which lets the requests behind it proceed.
+    pub(crate) fn drop_large_answer(&mut self, token: AnswerToken) {
+        if let Some(topic) = self.large_answers.remove(token) {
+            self.topics.mark_due(topic);
+        }
     }
 
     /// Holds an answer until the requester has validated its address.
@@ -403,12 +504,11 @@ impl Responder {
     /// Whether a request is unanswered, or an answer is so recent that a requester that has missed
     /// it may still ask again.
     pub(crate) fn is_answering(&self, env: &Env) -> bool {
-        let latest_deadline = self.open.deadlines.last();
         let answer_age = self.answered_at.map(|at| env.now - at);
-        self.has_own_requests
-            || latest_deadline.is_some_and(|(until, _)| env.now < *until)
+        self.open.has_unexpired(env.now)
             || answer_age.is_some_and(|age| age < part(env.config.interval, 4))
             || self.has_unsent_answers(env.now)
+            || self.is_sending_answers()
     }
 
     /// Whether an answer that is still awaited is held for address validation.
@@ -416,47 +516,35 @@ impl Responder {
         self.held.values().any(|(_, until)| now < *until)
     }
 
+    /// Whether a large answer is on its way.
+    pub(crate) fn is_sending_answers(&self) -> bool {
+        !self.large_answers.is_empty()
+    }
+
     /// Keeps the requests whose duplicates may have waited in the socket during a process pause.
     pub(crate) fn on_pause(&mut self, env: &Env, gap: Duration) {
         // An eviction must see the extended deadlines, and those that expire now need them too.
         self.finished.on_pause(env.now, gap);
-        while let Some((until, token)) = self.open.deadlines.first().copied()
-            && until <= env.now
-            && let Some(open) = self.open.remove(token)
-        {
-            let until = (until + gap).min(env.now);
-            let outcome = Outcome::Failed(FailureCause::Forgotten);
-            self.finish(env, open.source, token, open.signature, until, outcome);
-        }
+        self.expire_after_pause(env, gap);
     }
 
     /// Forgets what has expired, and frees its memory.
     pub(super) fn on_round(&mut self, env: &Env) {
         self.expire(env);
         self.finished.on_round(env);
+        self.topics.forget_old_withdrawals(env.now);
+        for token in self.large_answers.abandoned(env.now) {
+            self.drop_large_answer(token);
+        }
         self.held.retain(|_, (_, until)| env.now < *until);
         if self.held.is_empty() {
             self.held = BTreeMap::new();
         }
-        if self.open.requests.is_empty() {
+        if self.large_answers.is_empty() {
+            self.large_answers = LargeAnswers::default();
+        }
+        if self.open.is_empty() {
             self.open = Open::default();
         }
-    }
-}
-
-impl Open {
-    fn insert(&mut self, token: AnswerToken, request: OpenRequest) {
-        self.deadlines.insert((request.until, token));
-        self.by_requester.add(token.asker);
-        self.by_topic.add(request.topic.clone());
-        self.requests.insert(token, request);
-    }
-
-    fn remove(&mut self, token: AnswerToken) -> Option<OpenRequest> {
-        let request = self.requests.remove(&token)?;
-        self.deadlines.remove(&(request.until, token));
-        self.by_requester.remove(&token.asker);
-        self.by_topic.remove(&request.topic);
-        Some(request)
     }
 }

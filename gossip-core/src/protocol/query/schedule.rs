@@ -2,7 +2,8 @@
 //!
 //! A request to one member leaves at once. Those of a query with several targets are paced, so that
 //! their answers do not overflow the socket buffer. An unanswered request is retransmitted after a
-//! timeout derived from the measured RTT (RFC 6298), with exponential backoff.
+//! timeout derived from the measured RTT (RFC 6298), with exponential backoff. Those that
+//! their targets have taken hold no slot, so their retransmissions are paced too.
 
 use alloc::collections::BTreeSet;
 use core::iter::successors;
@@ -40,6 +41,16 @@ const QUERY_BACKOFF: Backoff = Backoff {
 pub(super) enum Lane {
     Immediate,
     Paced,
+    /// The target has sent a receipt.
+    Taken,
+}
+
+/// The limit of a lane.
+#[derive(Clone, Copy, Debug, Default)]
+struct Pacer {
+    period_end: Instant,
+    /// The requests that may still be sent before `period_end`.
+    allowance: usize,
 }
 
 /// The state of an unanswered request.
@@ -62,9 +73,8 @@ pub(super) struct Schedule {
     attempts: BTreeSet<Attempt>,
     /// Includes the time that applications take to answer.
     rtt: RttEstimator,
-    period_end: Instant,
-    /// The paced requests that may still be sent before `period_end`.
-    allowance: usize,
+    paced: Pacer,
+    taken: Pacer,
 }
 
 impl Default for Schedule {
@@ -72,8 +82,8 @@ impl Default for Schedule {
         Self {
             attempts: BTreeSet::new(),
             rtt: RttEstimator::new(INITIAL_QUERY_RTT),
-            period_end: Instant::ORIGIN,
-            allowance: 0,
+            paced: Pacer::default(),
+            taken: Pacer::default(),
         }
     }
 }
@@ -101,13 +111,16 @@ impl Schedule {
         if env.now < due {
             return None;
         }
-        if attempt.lane == Lane::Paced {
-            if self.period_end <= env.now {
-                self.period_end = env.now + PACING_PERIOD;
-                self.allowance = burst(env);
-            }
-            self.allowance = self.allowance.saturating_sub(1);
+        let pacer = match attempt.lane {
+            Lane::Immediate => return self.attempts.take(&attempt),
+            Lane::Paced => &mut self.paced,
+            Lane::Taken => &mut self.taken,
+        };
+        if pacer.period_end <= env.now {
+            pacer.period_end = env.now + PACING_PERIOD;
+            pacer.allowance = burst(env);
         }
+        pacer.allowance = pacer.allowance.saturating_sub(1);
         self.attempts.take(&attempt)
     }
 
@@ -133,8 +146,13 @@ impl Schedule {
     /// When a request is to be sent next.
     pub(super) fn due(&self, attempt: &Attempt) -> Instant {
         let due = attempt.at + self.timeout_after(attempt.times);
-        if attempt.lane == Lane::Paced && self.allowance == 0 {
-            due.max(self.period_end)
+        let pacer = match attempt.lane {
+            Lane::Immediate => return due,
+            Lane::Paced => self.paced,
+            Lane::Taken => self.taken,
+        };
+        if pacer.allowance == 0 {
+            due.max(pacer.period_end)
         } else {
             due
         }

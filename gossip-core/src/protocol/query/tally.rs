@@ -1,8 +1,8 @@
-//! The number of open queries or requests per member or topic.
+//! Amounts per member or topic.
 
 use alloc::collections::BTreeMap;
 
-/// A multiset. It holds no key whose count is zero.
+/// A sum for each key. It holds no key whose sum is zero.
 #[derive(Debug)]
 pub(super) struct Tally<K>(BTreeMap<K, usize>);
 
@@ -17,14 +17,18 @@ impl<K: Ord> Tally<K> {
         self.0.get(key).copied().unwrap_or(0)
     }
 
-    pub(super) fn add(&mut self, key: K) {
-        let count = self.0.entry(key).or_insert(0);
-        *count = count.saturating_add(1);
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
-    pub(super) fn remove(&mut self, key: &K) {
+    pub(super) fn add(&mut self, key: K, amount: usize) {
+        let sum = self.0.entry(key).or_insert(0);
+        *sum = sum.saturating_add(amount);
+    }
+
+    pub(super) fn remove(&mut self, key: &K, amount: usize) {
         match self.0.get_mut(key) {
-            Some(count @ 2..) => *count = count.saturating_sub(1),
+            Some(sum) if *sum > amount => *sum = sum.saturating_sub(amount),
             _ => drop(self.0.remove(key)),
         }
     }

@@ -17,6 +17,7 @@ use crate::wire::broadcast::{BroadcastHead, Numbered, Parts, read_content};
 use crate::wire::datagram::read_query;
 use crate::wire::direct::{DirectHead, SessionId};
 use crate::wire::message::{Delta, Extent, Item, Message, ModeTag, Summary, read_beat, read_clock};
+use crate::wire::request::{RequestHead, Span, read_part};
 
 impl fmt::Display for SessionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -138,6 +139,30 @@ impl fmt::Display for Dissection<'_> {
                     return Ok(());
                 };
                 write!(f, "\n  {:?} = {}", name.as_str(), Text(payload))
+            }
+            Message::Request { head, wanted } => {
+                write!(f, "query {} {from}, {head}, wants {wanted:?}", head.ticket)?;
+                let Some((name, payload)) = read_query(items) else {
+                    return Ok(());
+                };
+                write!(f, "\n  {:?} = {}", name.as_str(), Text(payload))
+            }
+            Message::RequestPart { head, span } => {
+                write!(f, "part of query {} {from}, {head}", head.ticket)?;
+                let Some((name, bytes)) = read_part(span, items) else {
+                    return Ok(());
+                };
+                write!(f, "\n  {:?}: {} bytes {span}", name.as_str(), bytes.len())
+            }
+            Message::AnswerPart { ticket, span } => {
+                let len = items.len();
+                write!(
+                    f,
+                    "part of the answer to {ticket} {from}\n  {len} bytes {span}"
+                )
+            }
+            Message::QueryProgress { ticket, progress } => {
+                write!(f, "progress of query {ticket} {from}: {progress:?}")
             }
             Message::Answer { ticket } if items.is_empty() => write!(f, "answer to {ticket}"),
             Message::Answer { ticket } => write!(f, "answer to {ticket} {from}\n  {}", Text(items)),
@@ -390,6 +415,19 @@ impl fmt::Display for CursorText {
             write!(f, " (list {live_set}, segment {segments})")?;
         }
         Ok(())
+    }
+}
+
+impl fmt::Display for RequestHead {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let target = u32::from_le_bytes(self.target.0);
+        write!(f, "timeout {} ms, for generation …{target:08x}", self.left)
+    }
+}
+
+impl fmt::Display for Span {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "at {} of {}", self.offset, self.size)
     }
 }
 

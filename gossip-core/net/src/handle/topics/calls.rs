@@ -1,19 +1,23 @@
 //! Calls: requests to whichever member owns a key.
 
 use std::collections::BTreeMap;
-use std::future::pending;
+use std::future::{pending, poll_fn};
+use std::pin::Pin;
 use std::sync::{Mutex, PoisonError};
+use std::task::Poll;
 use std::time::Duration;
 
-use gossip_core::hosting::parse_topic;
+use gossip_core::hosting::{HostedRequests, parse_topic};
 use gossip_core::placement::Ring;
-use gossip_core::{CommandError, NodeId, Value};
+use gossip_core::util::part;
+use gossip_core::{CommandError, Instant, Key, NodeId, Value};
 
 use crate::api::items::{RequestError, SendError};
 use crate::api::placement::Placement;
 use crate::handle::Handle;
 use crate::handle::watches::current::Current;
 use crate::host::gate::Need;
+use crate::host::state::Host;
 
 /// The first pause before a call is repeated. A new ring usually arrives within it.
 const MIN_CALL_BACKOFF: Duration = Duration::from_millis(5);
@@ -22,6 +26,15 @@ const MAX_CALL_BACKOFF: Duration = Duration::from_millis(100);
 /// The number of topics whose rings are kept up to date. Another one is built for each call.
 const MAX_CALLED_TOPICS: usize = 256;
 
+/// The members that a call may go to.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Callees<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) key: &'a [u8],
+    /// The number of the key's owners. With more than one, several may serve the call.
+    pub(crate) owners: usize,
+}
+
 /// Makes calls, and keeps the rings of their topics.
 ///
 /// It is no part of the node's state, because a watch refers to that.
@@ -29,7 +42,7 @@ const MAX_CALLED_TOPICS: usize = 256;
 pub(crate) struct Calls(Mutex<BTreeMap<String, Current<Ring>>>);
 
 impl Calls {
-    /// Sends a request to the owner of a key, until a member has it or may have it. Run it in
+    /// Sends a request to the owners of a key, until a member has it or may have it. Run it in
     /// `Host::counted_request`.
     ///
     /// # Errors
@@ -37,47 +50,60 @@ impl Calls {
     pub(crate) async fn call(
         &self,
         handle: &Handle,
-        topic: &str,
-        key: &[u8],
+        callees: Callees<'_>,
         payload: Vec<u8>,
         timeout: Duration,
     ) -> Result<Value, RequestError> {
         let host = &handle.owner;
-        let timeout = host.wait_to_send(None, topic, &payload, timeout).await?;
-        let deadline = host.now() + timeout;
+        let topic = Key::new(callees.topic).map_err(SendError::from)?;
+        let payload = Value::new(payload).map_err(SendError::from)?;
+        // The owner is not known yet, and a request to this node has the same limits.
+        let own = Some(host.identity.id);
+        let waited = host.wait_to_send(None, timeout, |node| {
+            node.check_request(own, &topic, &payload)
+        });
+        let timeout = waited.await?;
+        let mut began = host.now();
+        let deadline = began + timeout;
         let mut backoff = MIN_CALL_BACKOFF;
         loop {
-            let result = match self.owner(handle, topic, key) {
-                Ok(owner) => {
-                    let left = deadline - host.now();
-                    host.try_request(owner, topic, payload.clone(), left).await
+            let ring = self.ring(handle, callees.topic)?;
+            let owner = ring.get().owner(callees.key);
+            let result = match owner {
+                None => Err(no_owner(host)),
+                Some(_) if callees.owners > 1 => {
+                    let owners = ring.get().owners(callees.key, callees.owners);
+                    // Boxed, so that it does not enlarge the future of every call.
+                    Box::pin(first_answer(host, &owners, &topic, &payload, deadline)).await
                 }
-                Err(error) => Err(error),
+                Some(owner) => {
+                    let (topic, payload) = (topic.clone(), payload.clone());
+                    host.request_now(owner, topic, payload, deadline - began)
+                        .await
+                }
             };
             let may_succeed_later = result.as_ref().is_err_and(|error| {
                 error.is_retry_safe() && !matches!(error, RequestError::Send(_))
             });
-            // An attempt without time for its answer would turn a certain outcome into an unknown one.
-            if !may_succeed_later || deadline - host.now() < backoff.saturating_mul(2) {
+            if !may_succeed_later {
+                return result;
+            }
+            // An attempt without time for its answer would turn a certain outcome into an unknown
+            // one. An overloaded server refuses late, and would take that long again.
+            let now = host.now();
+            let mut needed = backoff.saturating_mul(2);
+            if result == Err(RequestError::Refused) {
+                needed = needed.max(now - began);
+            }
+            if deadline - now < needed {
                 return result;
             }
             host.timeout(backoff, pending::<()>()).await;
             backoff = backoff.saturating_mul(2).min(MAX_CALL_BACKOFF);
-        }
-    }
-
-    fn owner(&self, handle: &Handle, topic: &str, key: &[u8]) -> Result<NodeId, RequestError> {
-        if let Some(owner) = self.ring(handle, topic)?.get().owner(key) {
-            return Ok(owner);
-        }
-        let state = handle.owner.lock();
-        if !state.is_running() {
-            Err(SendError::from(CommandError::Stopped).into())
-        } else if state.gate.is_met(Need::Map) {
-            Err(RequestError::NoServer)
-        } else {
-            // A server joins the ring only once its node is ready, and it may be on this node.
-            Err(RequestError::NotReady(state.gate.readiness()))
+            began = host.now();
+            if deadline <= began {
+                return result;
+            }
         }
     }
 
@@ -94,4 +120,69 @@ impl Calls {
         rings.insert(topic.into(), ring.clone());
         Ok(ring)
     }
+}
+
+/// Why a topic's ring is empty.
+fn no_owner(host: &Host) -> RequestError {
+    let state = host.lock();
+    if !state.is_running() {
+        SendError::from(CommandError::Stopped).into()
+    } else if state.gate.is_met(Need::Map) {
+        RequestError::NoServer
+    } else {
+        // A server joins the ring only once its node is ready, and it may be on this node.
+        RequestError::NotReady(state.gate.readiness())
+    }
+}
+
+/// Asks each owner once the one before it has failed or has had its share of the time. The earlier
+/// requests stay open, because a slow owner may still be the first to answer.
+async fn first_answer(
+    host: &Host,
+    owners: &[NodeId],
+    topic: &Key,
+    payload: &Value,
+    deadline: Instant,
+) -> Result<Value, RequestError> {
+    let mut open = Vec::new();
+    let mut errors = Vec::new();
+    let mut unasked = owners.iter();
+    loop {
+        let time_left = deadline - host.now();
+        if let Some(owner) = unasked.next() {
+            let request = host.request_now(*owner, topic.clone(), payload.clone(), time_left);
+            open.push(Box::pin(request));
+        }
+        if open.is_empty() {
+            // The result must not call a retry safe if any owner may have served the request.
+            let error = errors.into_iter().min_by_key(RequestError::is_retry_safe);
+            return Err(error.unwrap_or(RequestError::NoServer));
+        }
+        let ended = first_to_end(&mut open);
+        let result = match u32::try_from(unasked.len()) {
+            Ok(0) | Err(_) => Some(ended.await),
+            Ok(later) => {
+                let share = part(time_left, later.saturating_add(1));
+                host.timeout(share, ended).await
+            }
+        };
+        match result {
+            Some(Ok(answer)) => return Ok(answer),
+            Some(Err(error)) => errors.push(error),
+            None => {}
+        }
+    }
+}
+
+/// Removes the first future that completes, and returns its output.
+fn first_to_end<F: Future>(futures: &mut Vec<Pin<Box<F>>>) -> impl Future<Output = F::Output> {
+    poll_fn(|cx| {
+        for (index, future) in futures.iter_mut().enumerate() {
+            if let Poll::Ready(output) = future.as_mut().poll(cx) {
+                drop(futures.remove(index));
+                return Poll::Ready(output);
+            }
+        }
+        Poll::Pending
+    })
 }

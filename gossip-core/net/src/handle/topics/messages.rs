@@ -89,11 +89,10 @@ impl Host {
     pub(crate) fn begin_send(
         &self,
         to: NodeId,
-        topic: &str,
-        payload: Vec<u8>,
+        topic: Key,
+        payload: Value,
         timeout: Duration,
     ) -> Result<SendWait, SendError> {
-        let (topic, payload) = (Key::new(topic)?, Value::new(payload)?);
         let waiter = Waiter::new(self, Interest::Item);
         let mut state = self.lock();
         let message = MessageId(state.router.random_id(waiter.id()));

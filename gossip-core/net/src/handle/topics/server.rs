@@ -4,12 +4,14 @@ use std::fmt::Display;
 use std::pin::Pin;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::task::{Context, Poll, ready};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker, ready};
 
 use futures_core::Stream;
-use gossip_core::hosting::OFFER_PREFIX;
+use gossip_core::hosting::{HostedRequests, OFFER_PREFIX};
 use gossip_core::{AnswerToken, Key, MAX_KEY, NodeId, Value};
 
+use super::load::Load;
 use crate::api::placement::offer_attribute;
 use crate::api::write_error::WriteError;
 use crate::handle::Handle;
@@ -17,6 +19,8 @@ use crate::handle::watches::blocking::iterable;
 use crate::handle::watches::sources::Queries;
 use crate::host::requests::reply::{encode_error, encode_value};
 use crate::host::state::Host;
+use crate::host::waiters::Interest;
+use crate::host::waits::Waiter;
 
 /// Decodes a request, or says why it is invalid.
 type Decode<T> = fn(Value) -> Result<T, String>;
@@ -27,7 +31,10 @@ type Decode<T> = fn(Value) -> Result<T, String>;
 /// that arrive later, are refused, so that their callers turn to the next owner.
 ///
 /// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
-/// node running, and ends when the node stops. It skips the requests whose callers have given up.
+/// node running, and ends when the node stops.
+///
+/// Under overload, it yields the newest requests first, and no more than its handlers finish in time.
+/// The node refuses the others before their callers time out.
 #[derive(Debug)]
 #[must_use = "the node serves the topic only until this is dropped"]
 pub struct Server<T = Value> {
@@ -36,16 +43,60 @@ pub struct Server<T = Value> {
     attribute: Key,
     queries: Queries,
     decode: Decode<T>,
+    handlers: Arc<Handlers>,
+    /// Ends a wait for the handlers.
+    timer: Option<Waiter>,
+}
+
+/// What a server shares with its requests: its load, and its waker while that is too high.
+#[derive(Debug, Default)]
+struct Handlers(Mutex<(Load, Option<Waker>)>);
+
+impl Handlers {
+    fn lock(&self) -> MutexGuard<'_, (Load, Option<Waker>)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl<T> Server<T> {
-    /// Sets this node's share of the topic's keys, relative to the other servers. It starts at 1.
-    /// With 0, the node owns no key, but still serves the requests that reach it.
+    /// [`Handle::set_weight`] for this server's topic.
     ///
     /// # Errors
     /// [`WriteError`] if the node is leaving or has stopped, or its attributes are full.
     pub fn set_weight(&self, weight: u8) -> Result<(), WriteError> {
         self.host.lock().set_offer_weight(&self.attribute, weight)
+    }
+
+    /// Waits until the handlers can take another request.
+    fn poll_capacity(&mut self, waker: &Waker) -> Poll<()> {
+        loop {
+            self.timer = None;
+            if self.handlers.lock().0.is_light() {
+                return Poll::Ready(());
+            }
+            // An executor's code must not run under the lock, because it may drop a request.
+            let mut swapped = Some(waker.clone());
+            let mut handlers = self.handlers.lock();
+            let full_until = handlers.0.full_until(self.host.now());
+            std::mem::swap(&mut handlers.1, &mut swapped);
+            drop(handlers);
+            let Some(until) = full_until else {
+                return Poll::Ready(());
+            };
+            let timer = Waiter::new(&self.host, Interest::Deadline(until));
+            let has_ended = ready!(self.timer.insert(timer).poll(waker, |state| {
+                if state.has_ended() || until <= state.now() {
+                    return Poll::Ready(state.has_ended());
+                }
+                if !state.coalescer.has_turn_by(until) {
+                    state.request_turn();
+                }
+                Poll::Pending
+            }));
+            if has_ended {
+                return Poll::Ready(());
+            }
+        }
     }
 }
 
@@ -53,9 +104,18 @@ impl<T> Stream for Server<T> {
     type Item = Request<T>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Request<T>>> {
-        while let Some(query) = ready!(Pin::new(&mut self.queries).poll_next(cx)) {
+        loop {
+            ready!(self.poll_capacity(cx.waker()));
+            let Some(query) = ready!(Pin::new(&mut self.queries).poll_next(cx)) else {
+                return Poll::Ready(None);
+            };
+            let now = self.host.clock().now();
+            let time_left = query.deadline.saturating_duration_since(now);
+            self.handlers.lock().0.on_taken(query.from, time_left);
             let reply = Reply {
                 host: self.host.clone(),
+                handlers: Arc::clone(&self.handlers),
+                from: query.from,
                 token: query.token,
                 is_sent: AtomicBool::new(false),
             };
@@ -71,7 +131,6 @@ impl<T> Stream for Server<T> {
                 Err(reason) => reply.send(encode_error(&reason)),
             }
         }
-        Poll::Ready(None)
     }
 }
 
@@ -82,9 +141,7 @@ impl<T> Drop for Server<T> {
         let state = &mut *self.host.lock();
         state.remove_offer(&self.attribute);
         let now = state.now();
-        state
-            .router
-            .withdraw(now, &mut state.node, self.topic.clone());
+        state.node.withdraw_topic(now, self.topic.clone());
     }
 }
 
@@ -105,7 +162,8 @@ pub struct Request<T = Value> {
 }
 
 impl<T> Request<T> {
-    /// Answers with a value. One that is too large fails the call with `AnswerTooLarge`.
+    /// Answers with a value. One above [`max_value`](gossip_core::Config::max_value) fails the call
+    /// with `AnswerTooLarge`, and the node logs a warning.
     pub fn reply(&self, answer: impl Into<Vec<u8>>) {
         self.reply.send(encode_value(answer.into()));
     }
@@ -130,6 +188,8 @@ impl<T> Request<T> {
 #[derive(Debug)]
 struct Reply {
     host: Host,
+    handlers: Arc<Handlers>,
+    from: NodeId,
     token: AnswerToken,
     is_sent: AtomicBool,
 }
@@ -139,6 +199,13 @@ impl Reply {
         if !self.is_sent.swap(true, Relaxed) {
             // The caller has given up, or learns of the failure. The handler can change neither.
             let _ = self.host.send_reply(self.token, answer);
+            let mut handlers = self.handlers.lock();
+            handlers.0.on_finished(self.host.now(), self.from);
+            let server = handlers.1.take();
+            drop(handlers);
+            if let Some(server) = server {
+                server.wake();
+            }
         }
     }
 }
@@ -153,8 +220,8 @@ impl Drop for Reply {
     }
 }
 
-/// Checks the name of a topic that is served.
-fn parse_topic(topic: &str) -> Result<(Key, Key), WriteError> {
+/// Checks the name of a topic that is served. Returns it with the attribute of its offer.
+pub(in crate::handle) fn parse_topic(topic: &str) -> Result<(Key, Key), WriteError> {
     let max = MAX_KEY.saturating_sub(OFFER_PREFIX.len());
     if topic.len() > max {
         return Err(WriteError::TopicTooLong { max });
@@ -182,6 +249,8 @@ impl Handle {
             attribute,
             queries,
             decode,
+            handlers: Arc::default(),
+            timer: None,
         })
     }
 }

@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use futures_core::Stream;
+use gossip_core::hosting::HostedRequests;
 use gossip_core::{AnswerToken, Command, CommandError, Event, Key, MemberSnapshot, QueryId, Value};
 
 use super::blocking::{Blocking, iterable};
@@ -25,7 +26,12 @@ impl Stream for Subscription {
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
         poll_item(&self.0, cx.waker(), |state| {
-            state.router.next_event(self.0.id())
+            let event = state.router.next_event(self.0.id())?;
+            if let Event::Query { token, .. } = &event {
+                state.node.take_request(*token);
+                state.request_turn();
+            }
+            Some(event)
         })
     }
 }
@@ -106,7 +112,18 @@ impl Stream for Queries {
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Query>> {
         poll_item(&self.waiter, cx.waker(), |state| {
-            state.next_query(&self.topic)
+            let now = state.now();
+            let (request, needs_turn) = state.node.poll_request(now, &self.topic)?;
+            if needs_turn {
+                state.request_turn();
+            }
+            Some(Query {
+                from: request.from,
+                token: request.token,
+                topic: self.topic.clone(),
+                payload: request.payload,
+                deadline: state.clock_time(request.deadline)?,
+            })
         })
     }
 }
@@ -116,10 +133,7 @@ iterable!(Queries);
 impl Drop for Queries {
     fn drop(&mut self) {
         let state = &mut *self.waiter.lock();
-        let id = self.waiter.id();
-        for token in state.router.stop_serving(&mut state.node, &self.topic, id) {
-            state.abandon_request(token);
-        }
+        state.router.stop_serving(&mut state.node, self.waiter.id());
         state.request_turn();
     }
 }
@@ -201,7 +215,9 @@ impl Host {
         match Value::new(payload) {
             Ok(payload) => Ok(self.command(Command::Answer { token, payload })?),
             Err(error) => {
-                self.lock().on_oversized_answer(token);
+                let mut state = self.lock();
+                state.node.fail_request(token, error.0);
+                state.request_turn();
                 Err(error.into())
             }
         }

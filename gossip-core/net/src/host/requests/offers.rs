@@ -7,10 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use gossip_core::hosting::OFFER_PREFIX;
+use gossip_core::hosting::{HostedRequests, OFFER_PREFIX};
 use gossip_core::{Command, CommandError, Instant, Key, Node, Readiness, Value};
 
-use super::router::Router;
 use crate::api::write_error::WriteError;
 use crate::host::state::State;
 
@@ -23,12 +22,18 @@ pub(crate) struct Offers {
 
 #[derive(Clone, Copy, Debug)]
 struct Offer {
+    /// Zero if only the weight has been set.
     servers: usize,
     weight: u8,
 }
 
+const UNSERVED: Offer = Offer {
+    servers: 0,
+    weight: 1,
+};
+
 /// Withdraws the offers of an earlier process, before the node sends anything.
-pub(crate) fn withdraw_restored(node: &mut Node, router: &mut Router) {
+pub(crate) fn withdraw_restored(node: &mut Node) {
     let attributes = node.member(node.id()).map(|own| own.attributes());
     let offers = attributes
         .into_iter()
@@ -37,7 +42,7 @@ pub(crate) fn withdraw_restored(node: &mut Node, router: &mut Router) {
     let keys: Vec<Key> = offers.filter_map(|(key, _)| Key::new(key).ok()).collect();
     for key in keys {
         if let Some(Ok(topic)) = key.as_str().strip_prefix(OFFER_PREFIX).map(Key::new) {
-            router.withdraw(Instant::ORIGIN, node, topic);
+            node.withdraw_topic(Instant::ORIGIN, topic);
         }
         // A new node accepts every removal.
         let _ = node.handle_command(Instant::ORIGIN, Command::Unset { key });
@@ -61,16 +66,8 @@ pub(crate) fn check_command(command: &Command) -> Result<(), CommandError> {
 impl State {
     /// Counts one more server for an offer, and advertises it.
     pub(crate) fn add_offer(&mut self, attribute: &Key) -> Result<(), WriteError> {
-        let first = Offer {
-            servers: 0,
-            weight: 1,
-        };
-        let mut offer = self
-            .offers
-            .by_attribute
-            .get(attribute)
-            .copied()
-            .unwrap_or(first);
+        let offer = self.offers.by_attribute.get(attribute);
+        let mut offer = offer.copied().unwrap_or(UNSERVED);
         offer.servers = offer.servers.saturating_add(1);
         self.release_offers();
         self.advertise(attribute, offer.weight)?;
@@ -78,15 +75,22 @@ impl State {
         Ok(())
     }
 
+    /// Sets the weight of an offer, or of the one that the first server will make.
     pub(crate) fn set_offer_weight(
         &mut self,
         attribute: &Key,
         weight: u8,
     ) -> Result<(), WriteError> {
-        self.advertise(attribute, weight)?;
-        if let Some(offer) = self.offers.by_attribute.get_mut(attribute) {
-            offer.weight = weight;
+        if !self.is_running() {
+            return Err(CommandError::Stopped.into());
         }
+        let offer = self.offers.by_attribute.get(attribute);
+        let mut offer = offer.copied().unwrap_or(UNSERVED);
+        if offer.servers > 0 {
+            self.advertise(attribute, weight)?;
+        }
+        offer.weight = weight;
+        self.offers.by_attribute.insert(attribute.clone(), offer);
         Ok(())
     }
 
@@ -104,9 +108,8 @@ impl State {
         }
     }
 
-    /// Follows the node's readiness and the time, in each turn of the event loop.
-    pub(crate) fn review_offers(&mut self, now: Instant) {
-        self.router.forget_old_withdrawals(now);
+    /// Follows the node's readiness, in each turn of the event loop.
+    pub(crate) fn review_offers(&mut self) {
         if !self.offers.by_attribute.is_empty() {
             self.release_offers();
         }
@@ -120,8 +123,10 @@ impl State {
         }
         self.offers.is_released = is_ready;
         for (attribute, offer) in self.offers.by_attribute.clone() {
-            // The value keeps its length, so only a node that is leaving or has stopped refuses it.
-            let _ = self.advertise(&attribute, offer.weight);
+            if offer.servers > 0 {
+                // The value keeps its length, so only a node that is leaving or has stopped refuses it.
+                let _ = self.advertise(&attribute, offer.weight);
+            }
         }
     }
 

@@ -1,20 +1,17 @@
-//! Routes a node's events to subscriptions, open queries and query servers, and the
-//! outcomes of messages to their senders.
+//! Routes a node's events to subscriptions and open queries, and the outcomes of messages to their
+//! senders. It also wakes the consumers of topics, whose queues are in the node.
 //!
-//! While there is such a consumer, the node diverts its events and the router distributes them
-//! before the lock is released. Every consumer has its own queue, so none can delay another.
-//! Without such consumers, events go straight to the node's queue.
+//! While there is a subscription or an open query, the node diverts its events and the router
+//! distributes them before the lock is released. Every consumer has its own queue, so none can delay
+//! another. Otherwise, events go straight to the node's queue.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::time::Duration;
 
 use gossip_core::hosting::{
     EventQueue, HostedEvents, HostedLifecycle, HostedMessages, HostedRequests,
 };
 use gossip_core::logging::log;
-use gossip_core::{
-    AnswerToken, Event, Instant, Key, MessageId, Node, NodeId, QueryId, SendFailure, Value,
-};
+use gossip_core::{Event, Key, MessageId, Node, QueryId, SendFailure};
 use siphasher::sip::SipHasher13;
 
 use super::consumers::Consumers;
@@ -26,16 +23,6 @@ use crate::host::waiters::{WaiterId, Waiters};
 /// The maximum payload bytes in a subscription's queue.
 const MAX_SUBSCRIPTION_BYTES: usize = 16 << 20;
 
-/// The maximum number of unread queries per topic, each of which fits a datagram. It exceeds the
-/// number that a node keeps open, so those that are discarded have already timed out.
-const MAX_UNREAD_QUERIES: usize = 4096;
-
-/// The number of withdrawn topics that are remembered.
-const MAX_WITHDRAWN_TOPICS: usize = 1024;
-
-/// How long each is. Callers normally stop using it within a round trip.
-const WITHDRAWAL_TIME: Duration = Duration::from_mins(1);
-
 #[derive(Debug, Default)]
 pub(crate) struct Router {
     subscriptions: BTreeMap<WaiterId, EventQueue>,
@@ -45,19 +32,15 @@ pub(crate) struct Router {
     listeners: Consumers,
     /// Holds at most one answer per target.
     open_queries: BTreeMap<QueryId, OpenQuery>,
-    topics: BTreeMap<Key, Topic>,
-    /// The topics whose `Server` was dropped, oldest first. Without a consumer of their own, their
-    /// queries are refused instead of becoming events.
-    withdrawn: VecDeque<(Key, Instant)>,
-    /// The queries of those topics that have yet to be refused.
-    refusals: Vec<AnswerToken>,
+    /// The receivers of requests.
+    servers: Consumers,
     /// The receivers of direct messages.
     receivers: Consumers,
     sends: BTreeMap<MessageId, PendingSend>,
     first_id: u64,
     /// Whether the node's own event queue has a consumer that has begun to read it.
     is_queue_read: bool,
-    /// Whether a consumer of all queries has come or gone since the node last learned the topics.
+    /// Whether a consumer of all queries has come or gone since the node was last told.
     is_served_stale: bool,
 }
 
@@ -75,22 +58,6 @@ pub(crate) struct OpenQuery {
 struct PendingSend {
     sender: WaiterId,
     outcome: Option<Result<(), SendFailure>>,
-}
-
-/// The queries of one topic, and the servers that share them.
-#[derive(Debug, Default)]
-struct Topic {
-    servers: BTreeSet<WaiterId>,
-    queries: VecDeque<UnreadQuery>,
-}
-
-/// A query in a topic's queue, where it may expire.
-#[derive(Debug)]
-pub(crate) struct UnreadQuery {
-    pub(crate) from: NodeId,
-    pub(crate) token: AnswerToken,
-    pub(crate) topic: Key,
-    pub(crate) payload: Value,
 }
 
 impl Router {
@@ -138,18 +105,10 @@ impl Router {
         self.is_queue_read = is_read;
         self.is_served_stale = true;
         node.set_message_events(is_read);
-        // Queries for withdrawn topics must not reach the queue.
-        node.divert_events();
     }
 
     pub(crate) const fn is_queue_read(&self) -> bool {
         self.is_queue_read
-    }
-
-    /// The only topics whose queries have a consumer. `None` if one reads all events.
-    fn served_topics(&self) -> Option<BTreeSet<Key>> {
-        let has_subscriber = !self.unfiltered.is_empty();
-        (!self.is_queue_read && !has_subscriber).then(|| self.topics.keys().cloned().collect())
     }
 
     pub(crate) fn next_event(&mut self, id: WaiterId) -> Option<Event> {
@@ -189,69 +148,16 @@ impl Router {
     }
 
     pub(crate) fn serve(&mut self, node: &mut Node, topic: Key, id: WaiterId) {
-        node.add_served_topic(&topic);
-        self.topics.entry(topic).or_default().servers.insert(id);
-        node.divert_events();
+        node.claim_requests(&topic);
+        self.servers.insert(id, topic);
     }
 
-    pub(crate) fn withdraw(&mut self, now: Instant, node: &mut Node, topic: Key) {
-        self.withdrawn.retain(|(other, _)| *other != topic);
-        if self.withdrawn.len() >= MAX_WITHDRAWN_TOPICS {
-            self.withdrawn.pop_front();
+    pub(crate) fn stop_serving(&mut self, node: &mut Node, id: WaiterId) {
+        if let Some(topic) = self.servers.remove(id)
+            && self.servers.of(&topic).next().is_none()
+        {
+            node.release_requests(&topic);
         }
-        self.withdrawn.push_back((topic, now));
-        node.divert_events();
-    }
-
-    pub(crate) fn forget_old_withdrawals(&mut self, now: Instant) {
-        let is_old = |(_, since): &(Key, Instant)| now - *since > WITHDRAWAL_TIME;
-        while self.withdrawn.front().is_some_and(is_old) {
-            self.withdrawn.pop_front();
-        }
-    }
-
-    fn is_withdrawn(&self, topic: &Key) -> bool {
-        self.withdrawn.iter().any(|(other, _)| other == topic)
-    }
-
-    pub(crate) fn next_refusal(&mut self) -> Option<AnswerToken> {
-        self.refusals.pop()
-    }
-
-    /// Removes a server. The last one of a topic returns its unread queries to the node's queue.
-    /// If nothing reads that, or the topic is withdrawn, it returns their tokens instead.
-    pub(crate) fn stop_serving(
-        &mut self,
-        node: &mut Node,
-        topic: &Key,
-        id: WaiterId,
-    ) -> Vec<AnswerToken> {
-        let mut abandoned = Vec::new();
-        let is_last = self.topics.get_mut(topic).is_some_and(|topic| {
-            topic.servers.remove(&id);
-            topic.servers.is_empty()
-        });
-        let is_refused = !self.is_queue_read || self.is_withdrawn(topic);
-        if is_last && let Some((name, topic)) = self.topics.remove_entry(topic) {
-            node.remove_served_topic(&name);
-            for query in topic.queries {
-                if is_refused {
-                    abandoned.push(query.token);
-                    continue;
-                }
-                node.queue_event(Event::Query {
-                    from: query.from,
-                    token: query.token,
-                    name: query.topic,
-                    payload: query.payload,
-                });
-            }
-        }
-        abandoned
-    }
-
-    pub(crate) fn next_query(&mut self, topic: &Key) -> Option<UnreadQuery> {
-        self.topics.get_mut(topic)?.queries.pop_front()
     }
 
     pub(crate) fn receive(&mut self, node: &mut Node, topic: Key, id: WaiterId) {
@@ -295,7 +201,12 @@ impl Router {
     /// the node mutably, which waits for map reads, only if there is something to do.
     pub(crate) fn route(&mut self, node: &mut Leased<Node>, waiters: &mut Waiters) {
         if std::mem::take(&mut self.is_served_stale) {
-            node.set_served_topics(self.served_topics());
+            node.set_request_events(self.is_queue_read || !self.unfiltered.is_empty());
+        }
+        while node.has_due_requests()
+            && let Some(topic) = node.pop_due_requests()
+        {
+            self.servers.of(&topic).for_each(|id| waiters.wake_one(id));
         }
         while node.has_claimed_outcome()
             && let Some((message, outcome)) = node.poll_claimed_outcome()
@@ -316,12 +227,7 @@ impl Router {
             self.publish(node, &event, waiters);
             node.queue_event(event);
         }
-        // While its queue is not read, the node refuses withdrawn topics by itself.
-        let must_refuse = !self.withdrawn.is_empty() && self.is_queue_read;
-        let has_consumer = !self.subscriptions.is_empty()
-            || !self.open_queries.is_empty()
-            || !self.topics.is_empty();
-        if !has_consumer && !must_refuse {
+        if self.subscriptions.is_empty() && self.open_queries.is_empty() {
             node.stop_diverting();
         }
     }
@@ -347,20 +253,8 @@ impl Router {
         }
     }
 
-    /// Gives an event to the one consumer that owns it, or returns it if there is none.
+    /// Gives an event to the open query that it belongs to, or returns it if there is none.
     fn claim(&mut self, event: Event, waiters: &mut Waiters) -> Option<Event> {
-        if let Event::Query { name, .. } = &event
-            && let Some(topic) = self.topics.get_mut(name)
-        {
-            topic.push(event, waiters);
-            return None;
-        }
-        if let Event::Query { name, token, .. } = &event
-            && self.is_withdrawn(name)
-        {
-            self.refusals.push(*token);
-            return None;
-        }
         if let Event::Answer { query, .. }
         | Event::QueryRefused { query, .. }
         | Event::QueryDone { query, .. } = &event
@@ -371,30 +265,6 @@ impl Router {
             return None;
         }
         Some(event)
-    }
-}
-
-impl Topic {
-    fn push(&mut self, event: Event, waiters: &mut Waiters) {
-        let Event::Query {
-            from,
-            token,
-            name: topic,
-            payload,
-        } = event
-        else {
-            return;
-        };
-        if self.queries.len() >= MAX_UNREAD_QUERIES {
-            self.queries.pop_front();
-        }
-        self.queries.push_back(UnreadQuery {
-            from,
-            token,
-            topic,
-            payload,
-        });
-        self.servers.iter().for_each(|id| waiters.wake_one(*id));
     }
 }
 

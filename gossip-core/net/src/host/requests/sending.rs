@@ -1,103 +1,22 @@
 //! A query with one target and one answer.
 //!
-//! A request beyond the open ones of its target waits here for a slot. The event loop starts it,
-//! so a caller that is slow to poll delays no other.
-//!
-//! The protocol never queries the node itself, so the host keeps such requests. They reach the
-//! application as the same event, and their answers arrive as the same command.
+//! A request whose lane has no free slot waits here. The event loop starts it, so a caller that is
+//! slow to poll delays no other.
 
 use std::task::Poll;
 use std::time::Duration;
 
-use gossip_core::hosting::{HostedEvents, HostedRequests, NoAnswer};
-use gossip_core::{
-    AnswerToken, Command, CommandError, Event, Instant, Key, MAX_QUERIES, NodeId, QueryId,
-    Standing, Status, Value,
-};
+use gossip_core::hosting::{HostedRequests, NoAnswer, RequestLane};
+use gossip_core::{CommandError, Instant, Key, NodeId, QueryId, Status, Value};
 
 use super::reply::decode;
 use super::table::{NewRequest, Outcome, take_next};
-use crate::api::items::{Query, RequestError, SendError};
+use crate::api::items::{RequestError, SendError};
 use crate::host::state::{Host, State};
 use crate::host::waiters::{Interest, WaiterId};
 use crate::host::waits::{Waiter, yield_on_error};
 
 impl State {
-    /// Takes the oldest query of a topic whose requester still waits, and discards those before it.
-    pub(crate) fn next_query(&mut self, topic: &Key) -> Option<Query> {
-        let now = self.now();
-        loop {
-            let query = self.router.next_query(topic)?;
-            let deadline = if query.from == self.node.id() {
-                let own = self.requests.own.get(&query.token);
-                own.map(|(_, deadline)| *deadline)
-            } else {
-                self.node.request_deadline(query.token)
-            };
-            if let Some(deadline) = deadline
-                .filter(|it| now < *it)
-                .and_then(|it| self.clock_time(it))
-            {
-                return Some(Query {
-                    from: query.from,
-                    token: query.token,
-                    topic: query.topic,
-                    payload: query.payload,
-                    deadline,
-                });
-            }
-        }
-    }
-
-    /// Applies an answer whose token names this node as the requester.
-    pub(crate) fn answer_own(
-        &mut self,
-        token: AnswerToken,
-        payload: Value,
-    ) -> Result<(), CommandError> {
-        // The node checks the answer like any other, and then finds that it has no such request.
-        let answer = payload.clone();
-        match self.command(Command::Answer { token, payload }) {
-            Err(CommandError::QuestionOver) => self.end_own(token, Ok(answer)),
-            Err(
-                error @ (CommandError::PayloadTooLarge { .. } | CommandError::EntryTooLarge { .. }),
-            ) => {
-                self.on_oversized_answer(token);
-                Err(error)
-            }
-            result => result,
-        }
-    }
-
-    /// Fails an incoming request, because the application's answer is too large.
-    pub(crate) fn on_oversized_answer(&mut self, token: AnswerToken) {
-        if self.node.is_own_token(token) {
-            // The request may have ended already.
-            let _ = self.end_own(token, Err(RequestError::AnswerTooLarge));
-        } else {
-            self.node.fail_request(token);
-        }
-        self.request_turn();
-    }
-
-    /// Refuses an incoming request that no consumer will read.
-    pub(crate) fn abandon_request(&mut self, token: AnswerToken) {
-        if self.node.is_own_token(token) {
-            // The request may have ended already.
-            let _ = self.end_own(token, Err(RequestError::Refused));
-        } else {
-            self.node.abandon_request(token);
-        }
-    }
-
-    fn end_own(&mut self, token: AnswerToken, outcome: Outcome) -> Result<(), CommandError> {
-        let own = self.requests.own.remove(&token);
-        let (caller, _) = own.ok_or(CommandError::QuestionOver)?;
-        self.node.set_own_requests(self.requests.own.len());
-        self.complete(caller, outcome);
-        Ok(())
-    }
-
     fn complete(&mut self, caller: WaiterId, outcome: Outcome) {
         self.requests.outcomes.insert(caller, outcome);
         self.waiters.wake_one(caller);
@@ -113,20 +32,20 @@ impl State {
         }
     }
 
-    /// Starts the waiting requests whose targets have a free slot.
+    /// Starts the waiting requests whose lanes have a free slot.
     pub(crate) fn start_waiting_requests(&mut self, now: Instant) {
         if self.requests.waiting.is_empty() {
             return;
         }
         let mut waiting = std::mem::take(&mut self.requests.waiting);
-        waiting.retain(|to, queue| {
-            while self.has_slot(*to)
+        waiting.retain(|lane, queue| {
+            while self.node.has_request_slot(lane)
                 && let Some((caller, request)) = take_next(now, queue)
             {
                 let started = if request.deadline <= now {
                     Err(RequestError::Busy)
                 } else {
-                    self.start(now, caller, *to, request)
+                    self.start(now, caller, request)
                 };
                 if let Err(error) = started {
                     self.complete(caller, Err(error));
@@ -144,80 +63,41 @@ impl State {
         }
     }
 
-    fn has_slot(&self, to: NodeId) -> bool {
-        if to == self.node.id() {
-            self.requests.own.len() < MAX_QUERIES
-        } else {
-            self.node.has_request_slot(to)
-        }
-    }
-
-    /// Starts a request whose target has a free slot.
+    /// Starts a request whose lane has a free slot.
     fn start(
         &mut self,
         now: Instant,
         caller: WaiterId,
-        to: NodeId,
         request: NewRequest,
     ) -> Result<(), RequestError> {
-        let (topic, payload) = (request.topic, request.payload);
-        (self.node.check_request(&topic, &payload)).map_err(SendError::from)?;
-        if to != self.node.id() {
-            let id = QueryId(self.router.random_id(caller));
-            let timeout = request.deadline - now;
-            let begun = self
-                .node
-                .begin_request(now, id, to, topic, payload, timeout);
-            return Ok(begun.map_err(SendError::from)?);
-        }
-        if self.node.standing() == Standing::Leaving {
-            return Err(RequestError::NotUp);
-        }
-        if !self.node.serves(&topic) {
-            return Err(RequestError::Refused);
-        }
-        let token = self.own_token(caller);
-        self.requests.own.insert(token, (caller, request.deadline));
-        self.node.set_own_requests(self.requests.own.len());
-        self.node.emit_event(Event::Query {
-            from: to,
-            token,
-            name: topic,
-            payload,
-        });
-        Ok(())
+        let id = QueryId(self.router.random_id(caller));
+        let timeout = request.deadline - now;
+        self.node
+            .begin_request(now, id, request.to, request.topic, request.payload, timeout)
+            .map_err(|error| SendError::from(error).into())
     }
 
-    fn own_token(&self, caller: WaiterId) -> AnswerToken {
-        self.node.own_token(self.router.random_id(caller))
-    }
-
-    fn is_waiting_for_slot(&self, caller: WaiterId, to: NodeId) -> bool {
-        let queue = self.requests.waiting.get(&to);
+    fn is_waiting_for_slot(&self, caller: WaiterId, lane: Option<&RequestLane>) -> bool {
+        let queue = lane.and_then(|lane| self.requests.waiting.get(lane));
         queue.is_some_and(|it| it.contains_key(&caller))
     }
 
-    /// Removes a request whose caller no longer waits.
-    fn cancel_request(&mut self, caller: WaiterId, to: NodeId) {
+    /// Removes a request whose caller no longer waits. `lane` is where it had to wait for a slot.
+    fn cancel_request(&mut self, caller: WaiterId, lane: Option<&RequestLane>) {
         if self.requests.outcomes.remove(&caller).is_some() {
             return;
         }
-        if let Some(queue) = self.requests.waiting.get_mut(&to)
+        if let Some(lane) = lane
+            && let Some(queue) = self.requests.waiting.get_mut(lane)
             && queue.remove(&caller).is_some()
         {
             if queue.is_empty() {
-                self.requests.waiting.remove(&to);
+                self.requests.waiting.remove(lane);
             }
             return;
         }
-        if to == self.node.id() {
-            let token = self.own_token(caller);
-            self.requests.own.remove(&token);
-            self.node.set_own_requests(self.requests.own.len());
-        } else {
-            let id = QueryId(self.router.random_id(caller));
-            self.node.cancel_query(id);
-        }
+        let id = QueryId(self.router.random_id(caller));
+        self.node.cancel_query(id);
         self.on_slot_freed();
     }
 }
@@ -226,6 +106,7 @@ const fn request_error(reason: NoAnswer) -> RequestError {
     match reason {
         NoAnswer::NotUp => RequestError::NotUp,
         NoAnswer::Refused => RequestError::Refused,
+        NoAnswer::Unsent => RequestError::Busy,
         NoAnswer::TimedOut => RequestError::TimedOut,
         NoAnswer::MemberLost => RequestError::MemberLost,
         NoAnswer::AnswerTooLarge => RequestError::AnswerTooLarge,
@@ -238,8 +119,8 @@ const fn request_error(reason: NoAnswer) -> RequestError {
 struct RequestWait<'a> {
     waiter: &'a Waiter,
     to: NodeId,
-    /// Whether the node times it out. It does not while the request is kept by the host.
-    is_in_node: bool,
+    /// Where it had to wait for a slot. The node does not time it out meanwhile.
+    lane: Option<RequestLane>,
     is_done: bool,
 }
 
@@ -257,26 +138,31 @@ impl<'a> RequestWait<'a> {
         }
         let now = state.now();
         state.update_wall_clock(now);
+        let lane = state.node.request_lane(to, &topic, &payload);
         let request = NewRequest {
+            to,
             topic,
             payload,
             began: now,
             deadline: now + timeout,
         };
-        let must_wait = state.requests.waiting.contains_key(&to) || !state.has_slot(to);
+        let must_wait =
+            state.requests.waiting.contains_key(&lane) || !state.node.has_request_slot(&lane);
         if must_wait {
-            let checked = state.node.check_request(&request.topic, &request.payload);
+            let checked = state
+                .node
+                .check_request(Some(to), &request.topic, &request.payload);
             checked.map_err(SendError::from)?;
-            let queue = state.requests.waiting.entry(to).or_default();
+            let queue = state.requests.waiting.entry(lane.clone()).or_default();
             queue.insert(waiter.id(), request);
         } else {
-            state.start(now, waiter.id(), to, request)?;
+            state.start(now, waiter.id(), request)?;
             state.request_turn();
         }
         Ok(Self {
             waiter,
             to,
-            is_in_node: !must_wait && to != state.node.id(),
+            lane: must_wait.then_some(lane),
             is_done: false,
         })
     }
@@ -294,34 +180,35 @@ impl<'a> RequestWait<'a> {
             if !state.has_ended() {
                 return Poll::Pending;
             }
-            Poll::Ready(Err(if state.is_waiting_for_slot(caller, to) {
-                SendError::from(CommandError::Stopped).into()
-            } else {
-                RequestError::Interrupted(CommandError::Stopped)
-            }))
+            Poll::Ready(Err(
+                if state.is_waiting_for_slot(caller, self.lane.as_ref()) {
+                    SendError::from(CommandError::Stopped).into()
+                } else {
+                    RequestError::Interrupted(CommandError::Stopped)
+                },
+            ))
         };
         self.waiter.until(check).await
     }
 
-    /// Ends a request whose timeout has elapsed. One lock covers both steps, so that the event loop
-    /// cannot send a request that is reported as not sent.
-    fn time_out(&mut self) -> RequestError {
+    /// Ends a request whose timeout has elapsed, unless the node has it. One lock covers both steps,
+    /// so that the event loop cannot send a request that is reported as not sent.
+    fn give_up_on_slot(&mut self) -> bool {
         let mut state = self.waiter.lock();
-        let is_unsent = state.is_waiting_for_slot(self.waiter.id(), self.to);
-        state.cancel_request(self.waiter.id(), self.to);
-        self.is_done = true;
-        if is_unsent {
-            RequestError::Busy
-        } else {
-            RequestError::TimedOut
+        self.is_done = state.is_waiting_for_slot(self.waiter.id(), self.lane.as_ref());
+        if self.is_done {
+            state.cancel_request(self.waiter.id(), self.lane.as_ref());
         }
+        self.is_done
     }
 }
 
 impl Drop for RequestWait<'_> {
     fn drop(&mut self) {
         if !self.is_done {
-            self.waiter.lock().cancel_request(self.waiter.id(), self.to);
+            self.waiter
+                .lock()
+                .cancel_request(self.waiter.id(), self.lane.as_ref());
         }
     }
 }
@@ -357,17 +244,36 @@ impl Host {
         payload: Vec<u8>,
         timeout: Duration,
     ) -> Result<Value, RequestError> {
-        let timeout = self
-            .wait_to_send(Some(to), topic, &payload, timeout)
-            .await?;
         let topic = Key::new(topic).map_err(SendError::from)?;
         let payload = Value::new(payload).map_err(SendError::from)?;
+        let waited = self.wait_to_send(Some(to), timeout, |node| {
+            node.check_request(Some(to), &topic, &payload)
+        });
+        let timeout = waited.await?;
+        self.request_now(to, topic, payload, timeout).await
+    }
+
+    /// Like [`Host::try_request`], for a node that has found its cluster.
+    ///
+    /// # Errors
+    /// The reason why there is no answer.
+    pub(crate) async fn request_now(
+        &self,
+        to: NodeId,
+        topic: Key,
+        payload: Value,
+        timeout: Duration,
+    ) -> Result<Value, RequestError> {
         let waiter = Waiter::new(self, Interest::Item);
         let mut wait = RequestWait::begin(&waiter, to, topic, payload, timeout)?;
-        if wait.is_in_node {
-            return decode(wait.outcome().await?);
+        if wait.lane.is_some() {
+            if let Some(outcome) = self.timeout(timeout, wait.outcome()).await {
+                return decode(outcome?);
+            }
+            if wait.give_up_on_slot() {
+                return Err(RequestError::Busy);
+            }
         }
-        let outcome = self.timeout(timeout, wait.outcome()).await;
-        decode(outcome.unwrap_or_else(|| Err(wait.time_out()))?)
+        decode(wait.outcome().await?)
     }
 }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use gossip_core::hosting::RequestLane;
 use gossip_core::util::part;
-use gossip_core::{AnswerToken, Instant, Key, NodeId, QueryId, Targets, Value};
+use gossip_core::{Instant, Key, NodeId, QueryId, Targets, Value};
 
 use crate::api::items::RequestError;
 use crate::host::waiters::WaiterId;
@@ -13,10 +14,8 @@ pub(crate) type Outcome = Result<Value, RequestError>;
 /// The requests of this node's handles. Each is in one of these maps, or open in the node.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
-    /// Those that wait for a slot, by target. Ids rise, so the first is the oldest.
-    pub(crate) waiting: BTreeMap<NodeId, BTreeMap<WaiterId, NewRequest>>,
-    /// The unanswered ones to this node itself, each with its caller and deadline.
-    pub(crate) own: BTreeMap<AnswerToken, (WaiterId, Instant)>,
+    /// Those that wait for a slot, by lane. Ids rise, so the first is the oldest.
+    pub(crate) waiting: BTreeMap<RequestLane, BTreeMap<WaiterId, NewRequest>>,
     /// Those whose callers have yet to take the outcome.
     pub(crate) outcomes: BTreeMap<WaiterId, Outcome>,
     /// The queries that wait until the node has found its cluster.
@@ -33,6 +32,7 @@ pub(crate) struct HeldQuery {
 
 #[derive(Debug)]
 pub(crate) struct NewRequest {
+    pub(crate) to: NodeId,
     pub(crate) topic: Key,
     pub(crate) payload: Value,
     pub(crate) began: Instant,

@@ -197,7 +197,7 @@ impl Driver {
             state.faults.store = store.failure();
             Some(now + delay?)
         });
-        state.review_offers(now);
+        state.review_offers();
         let query_deadline = state.review_held_queries(now);
         state.wake_consumers();
         state.wake_replication_waits();

@@ -30,10 +30,10 @@ fn payload(body: u8) -> Payload {
 /// The number and the content of each datagram that may be sent.
 fn send(flow: &mut Flow, now: u64) -> Vec<(u32, u8)> {
     let next = || {
-        let (head, body) = flow
+        let (head, payload) = flow
             .is_open(at(now))
             .then(|| flow.poll_send(at(now), Duration::ZERO))??;
-        Some((head.number, body[0]))
+        Some((head.number, payload.body[0]))
     };
     core::iter::from_fn(next).collect()
 }

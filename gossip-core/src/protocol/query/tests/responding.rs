@@ -10,11 +10,12 @@ use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
 use crate::base::query_id::{AnswerToken, Ticket};
 use crate::protocol::query::finished::Outcome;
-use crate::protocol::query::responder::Access;
-use crate::protocol::query::responder::{Handled, QueryRequest, Reply, Responder};
+use crate::protocol::query::incoming::{Access, Handled, QueryRequest, Reply};
+use crate::protocol::query::responder::Responder;
 use crate::protocol::testing::{Context, address, at, context, generation};
 use crate::protocol::trust::Source;
 use crate::wire::message::FailureCause;
+use crate::wire::request::{GenerationTag, Progress, Span, Wanted};
 
 const FORGOTTEN: Outcome = Outcome::Failed(FailureCause::Forgotten);
 
@@ -27,6 +28,8 @@ struct Request<'a> {
     topic: &'a str,
     payload: &'a str,
     waited: Duration,
+    target: Option<GenerationTag>,
+    span: Option<Span>,
 }
 
 fn request(number: u16) -> Request<'static> {
@@ -37,6 +40,8 @@ fn request(number: u16) -> Request<'static> {
         topic: "who",
         payload: "",
         waited: Duration::ZERO,
+        target: None,
+        span: None,
     }
 }
 
@@ -66,7 +71,10 @@ impl Server {
             ticket: Ticket([0, 0, a, b, 0, 0]),
             left: 2000,
             waited: request.waited,
+            target: request.target,
+            wanted: Wanted::ReceiptAndAnswer,
             name: key(request.topic),
+            span: request.span,
             payload: request.payload.as_bytes(),
         };
         let Context { env, effects, .. } = &mut self.context;
@@ -248,4 +256,67 @@ fn one_topic_or_requester_cannot_block_the_others() {
         tokens.push(server.offer(next).unwrap());
         assert!(tokens.into_iter().all(|it| server.answer(it, "").is_ok()));
     }
+}
+
+#[test]
+fn a_request_for_another_generation_is_neither_emitted_nor_refused() {
+    let mut server = Server::new();
+    let addressed_to = |generation| Request {
+        target: Some(GenerationTag::of(generation)),
+        ..request(1)
+    };
+    assert_eq!(server.repeat(addressed_to(Generation::ZERO)), FORGOTTEN);
+    let own = server.context.env.generation;
+    assert!(server.offer(addressed_to(own)).is_some());
+}
+
+#[test]
+fn a_taken_request_frees_its_slot_and_its_retransmission_gets_the_receipt() {
+    let mut server = Server::new();
+    for number in 0..5000 {
+        let token = server.offer(request(number)).unwrap();
+        assert!(server.responder.on_taken(token).is_some());
+    }
+    assert_eq!(server.repeat(request(0)), Outcome::Pending(Progress::Taken));
+}
+
+fn part(number: u16, size: u32, offset: u32, payload: &str) -> Request<'_> {
+    Request {
+        span: Some(Span { size, offset }),
+        payload,
+        ..request(number)
+    }
+}
+
+#[test]
+fn a_large_request_is_emitted_once_with_its_last_part() {
+    let mut server = Server::new();
+    let incomplete = Outcome::Pending(Progress::Incomplete);
+    assert_eq!(server.repeat(part(1, 4, 0, "")), incomplete);
+    assert!(server.offer(part(1, 4, 2, "cd")).is_none());
+    assert_eq!(server.repeat(part(1, 4, 0, "")), incomplete);
+    assert!(server.offer(part(1, 4, 0, "ab")).is_some());
+    for copy in [part(1, 4, 0, "ab"), part(1, 4, 2, "cd"), part(1, 4, 0, "")] {
+        assert_eq!(server.ask(copy), Handled::Ignored);
+    }
+}
+
+#[test]
+fn unfinished_uploads_keep_a_third_of_the_limit_until_they_are_refused() {
+    let mut server = Server::new();
+    let first_part = |number| part(number, 1 << 20, 0, "x");
+    let admitted = (0..100).filter(|it| server.ask(first_part(*it)) == Handled::Ignored);
+    assert_eq!(admitted.count(), 22);
+    assert!(server.offer(request(100)).is_some(), "small ones pass");
+    let of_another_member = Request {
+        member: 6,
+        ..first_part(101)
+    };
+    assert_eq!(server.ask(of_another_member), Handled::Ignored);
+
+    let Context { env, effects, .. } = &mut server.context;
+    let refusals = server.responder.refuse_unread(env, effects, at(1500));
+    assert_eq!(refusals.len(), 23);
+    assert_eq!(server.repeat(first_part(0)), Outcome::Refused);
+    assert_eq!(server.ask(first_part(102)), Handled::Ignored);
 }

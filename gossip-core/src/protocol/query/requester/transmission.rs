@@ -1,0 +1,104 @@
+//! What a request's datagram says at the moment when it is encoded.
+
+use super::{Form, Report, Requester, TargetState};
+use crate::base::capability::knows_requests;
+use crate::base::key_value::{Key, Value};
+use crate::base::query_id::Ticket;
+use crate::base::time::{Instant, part};
+use crate::context::Env;
+use crate::model::membership::{Record, Table};
+use crate::protocol::query::finished::linger;
+use crate::wire::message::Message;
+use crate::wire::request::{GenerationTag, RequestHead, Span, Wanted};
+
+/// A request that may be sent now.
+#[derive(Debug)]
+pub(in super::super) struct Transmission<'a> {
+    pub(in super::super) head: RequestHead,
+    pub(in super::super) topic: &'a Key,
+    pub(in super::super) payload: &'a Value,
+    form: Form,
+    wants_receipt: bool,
+    target: &'a Record,
+}
+
+impl<'a> Transmission<'a> {
+    /// The message, and the bytes that follow its topic. A large request only asks for its state.
+    pub(in super::super) fn message(&self) -> Option<(Message, &'a [u8])> {
+        let head = self.head;
+        let wanted = match self.form {
+            Form::Large { .. } => {
+                let size = u32::try_from(self.payload.len()).ok()?;
+                let span = Span { size, offset: 0 };
+                return Some((Message::RequestPart { head, span }, &[]));
+            }
+            Form::Group => Wanted::SmallAnswer,
+            Form::Single if self.wants_receipt => Wanted::ReceiptAndAnswer,
+            Form::Single => Wanted::AnyAnswer,
+        };
+        let message = if self.target.advertised().is_some_and(knows_requests) {
+            Message::Request { head, wanted }
+        } else {
+            Message::Ask {
+                ticket: head.ticket,
+                left: head.left,
+            }
+        };
+        Some((message, self.payload.as_bytes()))
+    }
+}
+
+impl Requester {
+    /// A ticket's request. `None` if it is no longer awaited, or may not be sent.
+    pub(in super::super) fn request<'a>(
+        &'a self,
+        now: Instant,
+        env: &Env,
+        table: &'a Table,
+        ticket: Ticket,
+    ) -> Option<Transmission<'a>> {
+        let (_, query, target) = self.find(ticket)?;
+        let TargetState::Awaited(attempt) = target.state else {
+            return None;
+        };
+        let record = target.live_record(table)?;
+        if query.generation != env.generation {
+            return None;
+        }
+        // Half of the time for which the target keeps the ticket allows for small clock steps, and
+        // the other half for the request's delay.
+        let slept = self.slept.saturating_sub(query.slept);
+        let is_remembered = now + slept < query.until + part(linger(env), 2);
+        let is_repeated = attempt.times > 1;
+        let may_be_served = is_repeated || query.form == Form::Large { is_sent: true };
+        if may_be_served && !is_remembered {
+            return None;
+        }
+        let left = u16::try_from((query.until - now).as_millis()).ok()?;
+        // Most requests are answered before their slots are missed, and need no receipt.
+        let slots = query.slots.as_ref();
+        let needs_slot = slots.is_some_and(|it| is_repeated || self.open.budgets.is_scarce(it));
+        (left > 0).then_some(Transmission {
+            head: RequestHead {
+                ticket,
+                left,
+                target: GenerationTag::of(record.log().generation()),
+            },
+            topic: &query.name,
+            payload: &query.payload,
+            form: query.form,
+            wants_receipt: needs_slot && query.report != Report::Events,
+            target: record,
+        })
+    }
+
+    /// Records that all parts of a large request have left, so that its target may serve it.
+    #[cfg(feature = "map")]
+    pub(in super::super) fn on_last_part_sent(&mut self, ticket: Ticket) {
+        if let Some((position, ..)) = self.find(ticket)
+            && let Some(query) = self.open.queries.get_mut(&position.query)
+        {
+            query.form = Form::Large { is_sent: true };
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! What only a host needs: the queues of claimed topics, and requests of the node to itself.
+
+use alloc::vec::Vec;
+
+use super::Responder;
+use crate::base::identity::NodeId;
+use crate::base::key_value::{Key, Value};
+use crate::base::query_id::AnswerToken;
+use crate::base::time::Instant;
+use crate::context::{Effects, Env};
+use crate::protocol::query::finished::{Outcome, Signature};
+use crate::protocol::query::incoming::{Access, QueryRequest, Reply};
+use crate::protocol::trust::Source;
+
+/// For this many intervals after it has served a request, a node expects further ones.
+const SERVING_INTERVALS: u32 = 60;
+
+/// A request from the queue of a claimed topic.
+#[derive(Debug)]
+pub struct TakenRequest {
+    /// The requester.
+    pub from: NodeId,
+    /// The token for its answer.
+    pub token: AnswerToken,
+    /// What the requester has sent.
+    pub payload: Value,
+    /// The earliest time at which the requester may stop waiting.
+    pub deadline: Instant,
+}
+
+impl Responder {
+    /// Delivers a request of this node to itself, or returns its refusal.
+    pub(in super::super) fn on_own_request(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        access: Access,
+        request: &QueryRequest<'_>,
+        payload: Value,
+    ) -> Result<(), Reply> {
+        self.expire(env);
+        let source = Source {
+            address: env.address,
+            sender: env.sender(),
+        };
+        let signature = Signature {
+            generation: env.generation,
+            digest: 0,
+        };
+        let large_size = if payload.is_large() { payload.len() } else { 0 };
+        self.admit(env, source, access, signature, request, large_size)?;
+        let token = AnswerToken {
+            asker: env.own_id,
+            ticket: request.ticket,
+        };
+        self.deliver(env, effects, token, payload);
+        Ok(())
+    }
+
+    /// Takes the next request of a claimed topic. Returns it with its receipt, if one is wanted.
+    pub(crate) fn take(
+        &mut self,
+        now: Instant,
+        env: &Env,
+        topic: &Key,
+    ) -> Option<(TakenRequest, Option<Reply>)> {
+        let must_wait = self.large_answers.is_backlogged(topic);
+        let queued = self.topics.pop(now, topic, must_wait)?;
+        let request = TakenRequest {
+            from: queued.token.asker,
+            token: queued.token,
+            payload: queued.payload,
+            deadline: self.open.get(queued.token)?.expiry,
+        };
+        if request.from != env.own_id {
+            self.served_at = Some(now);
+        }
+        Some((request, self.on_taken(queued.token)))
+    }
+
+    /// Ends the claim on a topic. Its unread requests become events, or else are refused.
+    pub(crate) fn release_topic(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        topic: &Key,
+    ) -> Vec<Reply> {
+        let mut refusals = Vec::new();
+        for queued in self.topics.release(topic) {
+            if self.topics.has_consumer(topic) {
+                self.deliver(env, effects, queued.token, queued.payload);
+            } else {
+                refusals.extend(self.close(env, queued.token, Outcome::Refused));
+            }
+        }
+        refusals
+    }
+
+    /// Whether other members may have requests on their way to this node.
+    pub(crate) fn expects_requests(&self, env: &Env) -> bool {
+        self.served_at
+            .is_some_and(|at| env.now - at < env.intervals(SERVING_INTERVALS))
+    }
+}

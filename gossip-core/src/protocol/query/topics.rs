@@ -1,0 +1,143 @@
+//! Which requests have a consumer, and the queues of the topics that have their own (rule Q12).
+//!
+//! Only a host claims topics. Without one, every request becomes an event.
+
+#![cfg_attr(
+    not(feature = "unstable-hosting"),
+    allow(dead_code, reason = "only a host claims topics")
+)]
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use core::time::Duration;
+
+use crate::base::key_value::{Key, Value};
+use crate::base::origin::Origin;
+use crate::base::query_id::AnswerToken;
+use crate::base::time::Instant;
+
+/// The number of withdrawn topics that are remembered.
+const MAX_WITHDRAWN_TOPICS: usize = 1024;
+
+/// How long each is. Callers normally stop using it within a round trip.
+const WITHDRAWAL_TIME: Duration = Duration::from_mins(1);
+
+/// A request in the queue of its topic.
+#[derive(Debug)]
+pub(super) struct Queued {
+    pub(super) token: AnswerToken,
+    pub(super) requester: Origin,
+    pub(super) payload: Value,
+    /// From then on, it has waited for so long that newer requests go first.
+    pub(super) stale_at: Instant,
+    /// From then on, it is refused.
+    pub(super) refuse_at: Instant,
+}
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub(crate) struct Topics {
+    /// The queue of each claimed topic, by order of arrival.
+    claimed: BTreeMap<Key, BTreeMap<u64, Queued>>,
+    next_number: u64,
+    /// The claimed topics whose consumers must look again.
+    due: BTreeSet<Key>,
+    /// Whether nothing reads the requests that become events.
+    is_closed: bool,
+    /// The topics that are no longer served, oldest first. Their requests never become events.
+    withdrawn: VecDeque<(Key, Instant)>,
+}
+
+impl Topics {
+    /// Whether a request of this topic would reach a consumer.
+    pub(super) fn has_consumer(&self, topic: &Key) -> bool {
+        if self.claimed.contains_key(topic) {
+            return true;
+        }
+        !self.is_closed && self.withdrawn.iter().all(|(other, _)| other != topic)
+    }
+
+    /// Queues a request and returns its number, or else its payload if the topic is not claimed.
+    pub(super) fn push(&mut self, topic: &Key, request: Queued) -> Result<u64, Value> {
+        let Some(queue) = self.claimed.get_mut(topic) else {
+            return Err(request.payload);
+        };
+        self.next_number = self.next_number.wrapping_add(1);
+        queue.insert(self.next_number, request);
+        self.due.insert(topic.clone());
+        Ok(self.next_number)
+    }
+
+    pub(super) fn remove(&mut self, topic: &Key, number: u64) {
+        if let Some(queue) = self.claimed.get_mut(topic) {
+            queue.remove(&number);
+        }
+    }
+
+    /// Takes the request to serve next: the oldest, unless that is stale.
+    ///
+    /// Under overload, the oldest is always about to expire. It would be answered too late, and so
+    /// would each one after it. The newest still has its time, and the old ones are refused.
+    pub(super) fn pop(
+        &mut self,
+        now: Instant,
+        topic: &Key,
+        must_wait: impl Fn(Origin) -> bool,
+    ) -> Option<Queued> {
+        let queue = self.claimed.get_mut(topic)?;
+        let mut candidates = queue
+            .iter()
+            .filter(|(_, it)| now < it.refuse_at && !must_wait(it.requester));
+        let (mut number, oldest) = candidates.next()?;
+        if oldest.stale_at <= now
+            && let Some((newest, _)) = candidates.next_back()
+        {
+            number = newest;
+        }
+        let number = *number;
+        queue.remove(&number)
+    }
+
+    /// Makes the consumers of a topic look again, if it has requests.
+    pub(super) fn mark_due(&mut self, topic: Key) {
+        if self.claimed.get(&topic).is_some_and(|it| !it.is_empty()) {
+            self.due.insert(topic);
+        }
+    }
+
+    pub(crate) fn has_due(&self) -> bool {
+        !self.due.is_empty()
+    }
+
+    pub(crate) fn pop_due(&mut self) -> Option<Key> {
+        self.due.pop_first()
+    }
+
+    /// Gives a topic its own queue.
+    pub(crate) fn claim(&mut self, topic: &Key) {
+        self.claimed.entry(topic.clone()).or_default();
+    }
+
+    /// Ends a claim, and returns the unread requests.
+    pub(super) fn release(&mut self, topic: &Key) -> impl Iterator<Item = Queued> + use<> {
+        self.claimed.remove(topic).unwrap_or_default().into_values()
+    }
+
+    /// Sets whether anything reads the requests that become events.
+    pub(crate) const fn set_events(&mut self, is_read: bool) {
+        self.is_closed = !is_read;
+    }
+
+    /// Refuses the requests of a topic for a while, unless it is claimed.
+    pub(crate) fn withdraw(&mut self, now: Instant, topic: Key) {
+        self.withdrawn.retain(|(other, _)| *other != topic);
+        if self.withdrawn.len() >= MAX_WITHDRAWN_TOPICS {
+            self.withdrawn.pop_front();
+        }
+        self.withdrawn.push_back((topic, now));
+    }
+
+    pub(super) fn forget_old_withdrawals(&mut self, now: Instant) {
+        self.withdrawn
+            .retain(|(_, since)| now - *since <= WITHDRAWAL_TIME);
+    }
+}
