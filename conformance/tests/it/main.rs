@@ -22,6 +22,8 @@ mod broadcast_ends;
 mod broadcast_start;
 mod broadcast_uplink;
 mod builds;
+mod call_load;
+mod callers;
 mod clocks;
 mod cluster_start;
 #[cfg(feature = "service")]
@@ -57,6 +59,7 @@ mod identity;
 mod imports;
 mod invariants;
 mod joining;
+mod large_calls;
 mod large_spread;
 mod late_loops;
 mod leaving;

@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use conformance::service::Simulation;
+use conformance::service::{Options, Simulation};
 use conformance::sim::network::{Delay, Effect, Scope};
-use conformance::testkit::{MILLI, SECOND};
+use conformance::testkit::{MILLI, SECOND, hosts};
 use futures_lite::StreamExt;
 use gossip_core::MAX_QUERIES;
 use gossip_net::{Handle, RequestError, Value};
@@ -24,9 +24,13 @@ struct Pair {
 impl Pair {
     /// `answer` gives the answer to a request, if it gets one.
     fn new(answer: fn(usize) -> Option<Vec<u8>>) -> Self {
+        Self::among(Simulation::of(2), answer)
+    }
+
+    fn among(options: Options, answer: fn(usize) -> Option<Vec<u8>>) -> Self {
         let served = Rc::new(RefCell::new(Vec::new()));
         let log = Rc::clone(&served);
-        let mut cluster = Simulation::of(2).start(move |node: Handle| {
+        let mut cluster = options.start(move |node: Handle| {
             let log = Rc::clone(&log);
             let requests = node.queries("work").unwrap();
             requests.for_each(move |request| {
@@ -104,8 +108,22 @@ fn a_restarted_server_does_not_serve_a_request_again() {
 }
 
 #[test]
+fn a_restarted_server_does_not_serve_a_request_of_a_caller_that_has_missed_the_restart() {
+    let mut pair = Pair::among(Simulation::of(3).seeds([2]), |_| None);
+    pair.request(60 * SECOND);
+    pair.cluster.pass(10 * MILLI);
+    pair.cluster.disturb(Scope::To(hosts([1])), Effect::Cut);
+    pair.cluster.restart(0);
+    pair.cluster.pass(4 * SECOND);
+    assert!(pair.cluster.handle(0).readiness().has_joined());
+    assert_eq!(pair.served(), [0]);
+}
+
+#[test]
 fn a_crash_leaves_only_the_sent_requests_in_doubt() {
     let mut pair = Pair::new(|_| None);
+    // Without receipts, the last request finds no slot.
+    pair.cluster.disturb(Scope::To(hosts([1])), Effect::Cut);
     for _ in 0..=MAX_QUERIES {
         pair.request(60 * SECOND);
     }
@@ -123,6 +141,8 @@ fn a_crash_leaves_only_the_sent_requests_in_doubt() {
 #[test]
 fn a_request_waits_for_a_slot_in_order_and_until_its_timeout() {
     let mut pair = Pair::new(|number| (number >= MAX_QUERIES).then(Vec::new));
+    // Without receipts, only a timeout frees a slot.
+    pair.cluster.disturb(Scope::To(hosts([1])), Effect::Cut);
     pair.request(2 * SECOND);
     for _ in 1..MAX_QUERIES {
         pair.request(60 * SECOND);
@@ -134,9 +154,14 @@ fn a_request_waits_for_a_slot_in_order_and_until_its_timeout() {
     pair.cluster.pass(SECOND + 10 * MILLI);
     assert_eq!(pair.error(MAX_QUERIES), RequestError::Busy);
     assert_eq!(pair.served().len(), MAX_QUERIES);
-    pair.cluster.pass(2 * SECOND);
+    pair.cluster.pass(1100 * MILLI);
     let later = [1, 2, 3].map(|it| MAX_QUERIES + it);
-    assert_eq!(pair.served()[MAX_QUERIES..], later);
+    assert_eq!(pair.served()[MAX_QUERIES..], later[..1]);
+    pair.cluster.heal();
+    pair.cluster.pass(2 * SECOND);
+    let mut served = pair.served().split_off(MAX_QUERIES);
+    served.sort_unstable();
+    assert_eq!(served, later);
     let results = pair.results.take();
     assert!(later.iter().all(|it| matches!(results[*it], Some(Ok(_)))));
 }

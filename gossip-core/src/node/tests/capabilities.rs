@@ -26,7 +26,7 @@ fn put_large(node: &mut Node) -> Result<(), CommandError> {
 }
 
 #[test]
-fn only_the_map_accepts_long_keys_and_large_values() {
+fn attributes_messages_and_group_queries_refuse_long_keys_and_large_values() {
     let mut node = node_with("a", 1, |config| config.max_datagram = 8192);
     let (to, timeout) = (node.id(), Duration::from_secs(1));
     let (long, large) = (MAX_KEY + 1, MAX_VALUE + 1);
@@ -51,10 +51,6 @@ fn only_the_map_accepts_long_keys_and_large_values() {
             Command::SetMany {
                 changes: [(name(), Some(payload()))].into(),
             },
-            Command::Broadcast {
-                name: name(),
-                payload: payload(),
-            },
             Command::Query {
                 id: QueryId(1),
                 targets: Targets::All,
@@ -67,6 +63,18 @@ fn only_the_map_accepts_long_keys_and_large_values() {
         ] {
             assert_eq!(run(&mut node, command), Err(expected));
         }
+        let broadcast = Command::Broadcast {
+            name: name(),
+            payload: payload(),
+        };
+        let expected = match expected {
+            CommandError::PayloadTooLarge { size } => CommandError::EntryTooLarge {
+                size: size + 1,
+                limit: 1007,
+            },
+            other => other,
+        };
+        assert_eq!(run(&mut node, broadcast), Err(expected));
         let config = config(|config| config.attributes = [(name(), payload())].into());
         let identity = Identity::new("b", address(2)).unwrap();
         let error = Node::new(config, identity, [1; 32], at(0), WALL).unwrap_err();
@@ -169,4 +177,38 @@ fn a_member_without_a_map_does_not_block_large_writes() {
     assert_eq!(put_large(&mut nodes[0]), Ok(()));
     assert_eq!(nodes[0].members_without(Capability::Map).count(), 1);
     assert_eq!(nodes[0].members_without(Capability::Messages).count(), 0);
+}
+
+#[test]
+fn a_member_without_large_requests_gets_small_ones_and_is_named_for_others() {
+    let mut nodes = [node(), node_with_seed("b", 2, 1)];
+    nodes[1].emulate_build_without(&[Capability::LargeRequests]);
+    play(&mut nodes, 0, 3000);
+    let query = |to: &Node, len| Command::Query {
+        id: QueryId(1),
+        targets: Targets::Members([to.id()].into()),
+        name: key(1),
+        payload: value(len),
+        timeout: Duration::from_secs(2),
+    };
+    let (large, small) = (query(&nodes[1], 2000), query(&nodes[1], 1));
+    let error = nodes[0].handle_command(at(3000), large).unwrap_err();
+    let text = std::format!("{error}");
+    assert!(
+        text.starts_with("member b does not support large"),
+        "{text}"
+    );
+    nodes[0].handle_command(at(3000), small).unwrap();
+    let (_, ask) = next(&mut nodes[0], at(3000)).unwrap();
+    assert_eq!(ask[6 + 16], 11, "it knows only this kind of request");
+
+    let from_old = query(&nodes[0], 1);
+    nodes[1].handle_command(at(3000), from_old).unwrap();
+    let emitted = play(&mut nodes, 3000, 3010);
+    let [Event::Query { token, .. }] = emitted[0][..] else {
+        panic!("{emitted:?}");
+    };
+    let payload = value(2000);
+    let answered = nodes[0].handle_command(at(3010), Command::Answer { token, payload });
+    assert_eq!(answered, Err(CommandError::PayloadTooLarge { size: 2000 }));
 }

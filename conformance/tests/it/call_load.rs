@@ -1,0 +1,247 @@
+//! Calls from handlers, under overload, and while a server fills, drains or fails.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use conformance::service::{Simulation, Spawner};
+use conformance::testkit::{MILLI, SECOND};
+use futures_lite::StreamExt;
+use gossip_core::MAX_QUERIES;
+use gossip_net::{Handle, Placement, RequestError, Value};
+
+use crate::callers::{Callers, Ended, number_of, numbered, settle};
+
+/// Serves `work` with a task per request. An odd number makes the handler call the same topic.
+async fn serve_nested(node: Handle, spawner: Spawner) {
+    let mut server = node.serve("work").unwrap();
+    while let Some(request) = server.next().await {
+        let node = node.clone();
+        spawner.spawn(async move {
+            let number = number_of(&request.payload);
+            if number.is_multiple_of(2) {
+                return request.reply("done");
+            }
+            node.sleep(20 * MILLI).await.unwrap();
+            let inner = numbered(number - 1, request.payload.len());
+            match node.call("work", &inner, inner.clone(), 5 * SECOND).await {
+                Ok(answer) => request.reply(answer),
+                Err(error) => request.fail(error),
+            }
+        });
+    }
+}
+
+fn nested(nodes: usize) -> Simulation {
+    settle(Simulation::of(nodes).start(|node| serve_nested(node, Spawner::current())))
+}
+
+fn start_outer_call(callers: &mut Callers, cluster: &mut Simulation, node: usize, size: usize) {
+    callers.start(cluster, node, async move |node, number| {
+        let payload = numbered(2 * number + 1, size);
+        node.call("work", number.to_string(), payload, 5 * SECOND)
+            .await
+    });
+}
+
+#[test]
+fn a_burst_of_calls_whose_handlers_call_their_own_topic_succeeds() {
+    for (nodes, calls, size) in [(1, 2000, 4), (2, 2000, 4), (2, 1200, 1100)] {
+        let mut cluster = nested(nodes);
+        let mut callers = Callers::default();
+        for call in 0..calls {
+            start_outer_call(&mut callers, &mut cluster, call % nodes, size);
+        }
+        for call in callers.finish(&mut cluster) {
+            assert!(call.result.is_ok() && call.took < 2 * SECOND, "{call:?}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn nested_calls_are_normal_within_three_seconds_of_an_outage() {
+    let mut cluster = nested(3);
+    let mut callers = Callers::default();
+    for step in 0..1000 {
+        match step {
+            100 => cluster.cut_off([1]),
+            300 => cluster.heal(),
+            _ => {}
+        }
+        for call in 0..60 {
+            start_outer_call(&mut callers, &mut cluster, call % 3, 4);
+        }
+        cluster.pass(10 * MILLI);
+    }
+    for call in &callers.finish(&mut cluster)[600 * 60..] {
+        assert!(call.result.is_ok() && call.took < 100 * MILLI, "{call:?}");
+    }
+}
+
+/// Starts a call of `work` on node 1 in each period, and returns how the later half has ended.
+fn offer_load(cluster: &mut Simulation, calls: usize, period: Duration) -> Vec<Ended> {
+    let mut callers = Callers::default();
+    for _ in 0..calls {
+        callers.start(cluster, 1, async |node, number| {
+            node.call("work", "", numbered(number, 4), SECOND).await
+        });
+        cluster.pass(period);
+    }
+    callers.finish(cluster).split_off(calls / 2)
+}
+
+/// Checks that nearly all served calls were answered in time, and that the others are safe to retry.
+fn assert_useful(ended: &[Ended], served: &BTreeSet<u32>, min_answered: usize) {
+    let (served, unserved): (Vec<_>, Vec<_>) =
+        ended.iter().partition(|it| served.contains(&it.number));
+    for call in unserved {
+        assert!(call.result.clone().unwrap_err().is_retry_safe(), "{call:?}");
+    }
+    let answered = served.iter().filter(|it| it.result.is_ok()).count();
+    let is_useful = answered >= min_answered && 10 * answered >= 9 * served.len();
+    assert!(is_useful, "{answered} of {}", served.len());
+}
+
+#[test]
+fn a_plain_loop_with_twice_its_load_answers_in_time_and_refuses_the_rest() {
+    let mut cluster = settle(Simulation::of(2).start(|_| async {}));
+    let served = Rc::new(RefCell::new(BTreeSet::new()));
+    let (node, log) = (cluster.handle(0), Rc::clone(&served));
+    cluster.spawn(0, async move {
+        let mut server = node.serve("work").unwrap();
+        while let Some(request) = server.next().await {
+            log.borrow_mut().insert(number_of(&request.payload));
+            node.sleep(20 * MILLI).await.unwrap();
+            request.reply("done");
+        }
+    });
+    let ended = offer_load(&mut cluster, 800, 10 * MILLI);
+    assert_useful(&ended, &served.borrow(), 180);
+}
+
+#[test]
+fn tasks_that_share_a_slow_database_answer_in_time_and_refuse_the_rest() {
+    let mut cluster = settle(Simulation::of(2).start(|_| async {}));
+    let served = Arc::new(Mutex::new(BTreeSet::new()));
+    let (node, log) = (cluster.handle(0), Arc::clone(&served));
+    cluster.spawn(0, async move {
+        let mut server = node.serve("work").unwrap();
+        // The database takes one request at a time, and 2 ms for each.
+        let mut free_at = node.now();
+        while let Some(request) = server.next().await {
+            log.lock().unwrap().insert(number_of(&request.payload));
+            free_at = free_at.max(node.now()) + 2 * MILLI;
+            let (node, wait) = (node.clone(), free_at - node.now());
+            Spawner::current().spawn(async move {
+                node.sleep(wait).await.unwrap();
+                request.reply("done");
+            });
+        }
+    });
+    let ended = offer_load(&mut cluster, 6000, MILLI);
+    assert_useful(&ended, &served.lock().unwrap(), 1300);
+}
+
+#[test]
+fn a_topic_that_is_not_read_delays_no_other() {
+    let mut cluster = nested(2);
+    let server = cluster.handle(0);
+    let _unread = server.queries("stuck").unwrap();
+    let (to, mut stuck) = (server.id(), Callers::default());
+    for _ in 0..2 * MAX_QUERIES {
+        stuck.start(&mut cluster, 1, async move |node, _| {
+            node.request(to, "stuck", "", 2 * SECOND).await
+        });
+    }
+    cluster.pass(100 * MILLI);
+    let client = cluster.handle(1);
+    let request = client.request(to, "work", numbered(0, 4), SECOND);
+    assert!(cluster.block_on(50 * MILLI, request).is_ok());
+    for call in stuck.finish(&mut cluster) {
+        assert!(call.result.clone().unwrap_err().is_retry_safe(), "{call:?}");
+    }
+}
+
+#[test]
+fn handlers_that_read_events_can_call_their_own_topic_too() {
+    let mut cluster = settle(Simulation::of(2).start(|_| async {}));
+    let server = cluster.handle(0);
+    let (to, mut events) = (server.id(), server.subscribe());
+    // It answers nothing until it has all requests.
+    cluster.spawn(0, async move {
+        let mut tokens = Vec::new();
+        while tokens.len() < 2 * MAX_QUERIES {
+            if let Some(gossip_core::Event::Query { token, .. }) = events.next().await {
+                tokens.push(token);
+            }
+        }
+        for token in tokens {
+            server.answer(token, "").unwrap();
+        }
+    });
+    let mut callers = Callers::default();
+    for _ in 0..2 * MAX_QUERIES {
+        callers.start(&mut cluster, 1, async move |node, _| {
+            node.request(to, "work", "", SECOND).await
+        });
+    }
+    let ended = callers.finish(&mut cluster);
+    assert!(ended.iter().all(|it| it.result.is_ok()));
+}
+
+/// Every node answers `name` with its own, or fails if that is the payload.
+fn named(nodes: usize) -> Simulation {
+    settle(Simulation::of(nodes).start(|node: Handle| {
+        node.serve("name").unwrap().for_each(move |request| {
+            if request.payload == node.name().as_str() {
+                request.fail("no such document");
+            } else {
+                request.reply(node.name().as_str());
+            }
+        })
+    }))
+}
+
+#[test]
+fn a_repeatable_call_falls_back_to_the_next_owner() {
+    let mut cluster = named(4);
+    let client = cluster.handle(0);
+    let ring = client.ring(Placement::serving("name"));
+    let mut keys = (0..).map(|it: u32| it.to_string());
+    let wanted = [1, 2].map(|it| cluster.handle(it).id());
+    let key = keys.find(|key| ring.owners(key, 2) == wanted).unwrap();
+    let [first, second] = [1, 2].map(|it| cluster.handle(it).name().to_string());
+    let call = |cluster: &mut Simulation, payload: &str, within: Duration| {
+        let call = client.call_any("name", &key, 2, payload, 2 * SECOND);
+        cluster.block_on(within, call).map(|it| it.to_string())
+    };
+    assert_eq!(call(&mut cluster, "", 50 * MILLI), Ok(first.clone()));
+    assert_eq!(call(&mut cluster, &first, 50 * MILLI), Ok(second.clone()));
+    cluster.crash(1);
+    assert_eq!(call(&mut cluster, "", 1100 * MILLI), Ok(second.clone()));
+    let error = call(&mut cluster, &second, 2100 * MILLI).unwrap_err();
+    assert_eq!(error, RequestError::Failed("no such document".into()));
+}
+
+#[test]
+fn a_weight_that_is_set_before_serving_keeps_calls_away_but_not_requests() {
+    let mut cluster = settle(Simulation::of(2).start(|_| async {}));
+    let (server, client) = (cluster.handle(0), cluster.handle(1));
+    server.set_weight("doc", 0).unwrap();
+    let requests = server.serve("doc").unwrap();
+    cluster.spawn(0, requests.for_each(|request| request.reply("here")));
+    let here = Ok(Value::new("here").unwrap());
+    for (weight, expected) in [(0, Err(RequestError::NoServer)), (2, here.clone())] {
+        if weight > 0 {
+            server.set_weight("doc", weight).unwrap();
+        }
+        cluster.pass(SECOND);
+        let call = client.call("doc", "key", "", SECOND);
+        assert_eq!(cluster.block_on(2 * SECOND, call), expected);
+        let request = client.request(server.id(), "doc", "", SECOND);
+        assert_eq!(cluster.block_on(SECOND, request), here);
+    }
+}
