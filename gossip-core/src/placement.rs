@@ -64,6 +64,7 @@ use alloc::vec::Vec;
 use siphasher::sip::SipHasher24;
 
 use crate::base::identity::NodeId;
+use crate::base::time::UnixTime;
 use crate::node::{Member, MemberSnapshot, Node, Status};
 
 pub use agreed::AgreedRing;
@@ -88,6 +89,9 @@ pub struct Site {
     pub datacenter: String,
     /// Its failure domain within the datacenter, such as a rack, zone or host. Empty by default.
     pub zone: String,
+    /// Its [`Member::up_since`], by which [`Ring::moved`] recognises a restart. It affects neither
+    /// placement nor the digest. `None` by default, which never counts as a restart.
+    pub up_since: Option<UnixTime>,
 }
 
 impl Site {
@@ -99,6 +103,7 @@ impl Site {
             weight: 1,
             datacenter: String::new(),
             zone: String::new(),
+            up_since: None,
         }
     }
 
@@ -108,6 +113,7 @@ impl Site {
     pub fn of(member: &Member<'_>) -> Self {
         Self {
             datacenter: String::from(member.datacenter().unwrap_or_default()),
+            up_since: member.up_since(),
             ..Self::new(member.id())
         }
     }
@@ -118,6 +124,7 @@ impl From<&MemberSnapshot> for Site {
     fn from(member: &MemberSnapshot) -> Self {
         Self {
             datacenter: member.datacenter.clone().unwrap_or_default(),
+            up_since: member.up_since,
             ..Self::new(member.id)
         }
     }
@@ -128,6 +135,8 @@ impl From<&MemberSnapshot> for Site {
 pub struct Ring {
     /// Sorted by id.
     owners: Vec<Candidate>,
+    /// Each owner's [`Site::up_since`]. It is kept apart, because lookups copy the candidates.
+    up_since: Vec<Option<UnixTime>>,
     /// The owners' points, sorted by position.
     points: Vec<RingPoint>,
     /// For each equal arc of the circle, the index of the first point in or after it.
@@ -203,6 +212,7 @@ impl Ring {
             datacenters: datacenters.len(),
             zones: zones.len(),
             digest: digest(&sites),
+            up_since: sites.iter().map(|site| site.up_since).collect(),
             owners,
             points,
         }
@@ -221,6 +231,8 @@ impl Ring {
     }
 
     /// A hash of the ring's sites. Different rings collide with probability 2⁻⁶⁴.
+    ///
+    /// It covers only what decides placement, so a member's restart does not change it.
     #[must_use]
     pub const fn digest(&self) -> u64 {
         self.digest
@@ -296,12 +308,28 @@ impl Ring {
 
     /// The members that own a key in `new` but not in this ring, and so must receive its data. `n`
     /// is the number of owners per key.
+    ///
+    /// An owner that has restarted between the two rings is included, because the new process may
+    /// be empty. One that has only [raised its generation](crate::Generation) is not.
     #[must_use]
     pub fn moved(&self, new: &Self, key: &(impl AsRef<[u8]> + ?Sized), n: usize) -> Vec<NodeId> {
         let old = self.owners(key, n);
-        let mut new = new.owners(key, n);
-        new.retain(|id| !old.contains(id));
-        new
+        let mut receivers = new.owners(key, n);
+        receivers.retain(|id| !old.contains(id) || self.has_restarted(new, *id));
+        receivers
+    }
+
+    /// Whether a member of both rings is another process in `new`.
+    fn has_restarted(&self, new: &Self, id: NodeId) -> bool {
+        match (self.up_since_of(id), new.up_since_of(id)) {
+            (Some(old), Some(new)) => old != new,
+            _ => false,
+        }
+    }
+
+    fn up_since_of(&self, id: NodeId) -> Option<UnixTime> {
+        let index = self.owners.binary_search_by_key(&id, |owner| owner.id);
+        *self.up_since.get(index.ok()?)?
     }
 }
 

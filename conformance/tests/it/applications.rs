@@ -137,3 +137,33 @@ fn a_ring_is_adopted_only_when_all_members_advertise_it() {
     );
     assert!(agreed[..5].iter().all(|agreed| agreed.ring().len() == 5));
 }
+
+/// Proposes the current ring on each node, and returns what node 0 then replaces.
+fn propose(cluster: &mut Cluster, agreed: &mut [AgreedRing]) -> Option<Ring> {
+    for (number, agreed) in agreed.iter_mut().enumerate() {
+        for command in agreed.show(Ring::of(cluster.node(number))) {
+            cluster.command(number, command);
+        }
+    }
+    cluster.pass(10 * SECOND);
+    agreed[0].settle(cluster.node(0))
+}
+
+#[test]
+fn an_agreed_ring_reports_a_restart_that_leaves_its_digest_unchanged() {
+    let mut cluster = Cluster::of(3).start();
+    let mut agreed = vec![AgreedRing::new(key("ring")); 3];
+    cluster.pass(20 * SECOND);
+    assert!(propose(&mut cluster, &mut agreed).is_some());
+
+    cluster.restart(2);
+    agreed[2] = AgreedRing::new(key("ring"));
+    cluster.pass(20 * SECOND);
+    let early = propose(&mut cluster, &mut agreed[..2]);
+    assert!(early.is_none(), "the new process advertises no ring yet");
+    let old = propose(&mut cluster, &mut agreed).unwrap();
+    let new = agreed[0].ring();
+    assert_eq!(old.digest(), new.digest());
+    assert_eq!(old.moved(new, "key", 3), [cluster.node(2).id()]);
+    assert!(propose(&mut cluster, &mut agreed).is_none());
+}

@@ -8,6 +8,7 @@ use conformance::forge::{Body, Known};
 use conformance::sim::Action;
 use conformance::sim::network::{Effect, Scope};
 use conformance::testkit::{Cluster, Loopback, SECOND, forger, host, key, stamp};
+use gossip_core::placement::Ring;
 use gossip_core::{Config, Event, Generation, MAX_NAME, Name, UpCause};
 
 #[test]
@@ -420,5 +421,25 @@ fn a_node_at_a_reused_address_joins_only_the_cluster_of_its_seeds() {
             assert_eq!(live(3), [2, 2, 3, 3, 3], "{mode:?} {gap}");
             assert_eq!(live(0), [3, 3, 3, 2, 2], "{mode:?} {gap}");
         }
+    }
+}
+
+/// An owner that hands a key over and then deletes it must not be told to send it to itself.
+#[test]
+fn a_raised_generation_moves_no_keys() {
+    let mut cluster = Loopback::formed(3, |_| {});
+    let before = Ring::of(cluster.node(0));
+    let known = Known {
+        generation: stamp(60_000),
+        ..Known::of(cluster.node(0), 1)
+    };
+    let log = Body::default().entry(1, 0, b"k", None);
+    cluster.forge(&forger().push().delta(known, 0, 1, 0, &log.0));
+    assert_eq!(cluster.node(0).metrics().outlived, 1);
+    cluster.pass(30 * SECOND);
+    for node in cluster.nodes() {
+        let after = Ring::of(node);
+        assert_eq!(after.len(), 3);
+        assert_eq!(before.moved(&after, "key", 3), []);
     }
 }

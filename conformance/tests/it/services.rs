@@ -306,3 +306,24 @@ fn a_ring_takes_zones_and_weights_from_attributes_and_keeps_the_previous_one() {
     server.set_weight(0).unwrap();
     assert!(nodes[3].ring(Placement::serving("name")).is_empty());
 }
+
+#[test]
+fn a_ring_watch_that_was_not_polled_during_a_restart_reports_the_new_process() {
+    let mut cluster = Simulation::of(3).start(serve);
+    cluster.pass(20 * SECOND);
+    let mut rings = cluster.handle(0).watch_ring(Placement::serving("name"));
+    let before = cluster.block_on(SECOND, rings.next()).unwrap();
+    assert_eq!(before.len(), 3);
+
+    cluster.restart(2);
+    cluster.pass(20 * SECOND);
+    let after = cluster.block_on(SECOND, rings.next()).unwrap();
+    assert_eq!(after.digest(), before.digest());
+    let restarted = cluster.handle(2).id();
+    for key in 0..100_u8 {
+        let mut owners = after.owners(&[key], 2);
+        assert_eq!(owners, before.owners(&[key], 2));
+        owners.retain(|id| *id == restarted);
+        assert_eq!(rings.previous().moved(&after, &[key], 2), owners);
+    }
+}

@@ -22,6 +22,8 @@ pub struct AgreedRing {
     /// The ring whose digest this node advertises.
     proposed: Option<Ring>,
     agreed: Ring,
+    /// Whether `proposed` differs from `agreed`, in its sites or by a restart.
+    is_pending: bool,
     ignores_bystanders: bool,
 }
 
@@ -34,6 +36,7 @@ impl AgreedRing {
             attribute,
             proposed: None,
             agreed: Ring::new([]),
+            is_pending: false,
             ignores_bystanders: false,
         }
     }
@@ -59,11 +62,16 @@ impl AgreedRing {
     /// already advertised.
     ///
     /// Call this after [`Joined`](crate::Event::Joined), after [`Lagged`](crate::Event::Lagged),
-    /// and whenever the set of sites changes.
+    /// and whenever the set of sites changes or one of them restarts.
     #[must_use]
     pub fn show(&mut self, ring: Ring) -> Vec<Command> {
+        self.is_pending = ring.digest() != self.agreed.digest()
+            || ring
+                .members()
+                .any(|id| self.agreed.has_restarted(&ring, id));
         let proposed = self.proposed.as_ref().map(Ring::digest);
         if proposed == Some(ring.digest()) {
+            self.proposed = Some(ring);
             return Vec::new();
         }
         let key = self.attribute.clone();
@@ -75,24 +83,26 @@ impl AgreedRing {
     }
 
     /// Adopts the proposed ring if all participants advertise it. Returns the previous ring, for
-    /// use with [`Ring::moved`], or `None` if nothing changed.
+    /// use with [`Ring::moved`], or `None` if nothing changed. A site's restart is a change,
+    /// although both rings then have the same digest.
     ///
     /// Call this after each event, and after applying the commands of [`AgreedRing::show`]. It is
     /// O(1) unless a proposal is pending, and then at most linear in the members' state.
     #[must_use]
     pub fn settle(&mut self, node: &Node) -> Option<Ring> {
-        let proposed = self.proposed.as_ref()?;
+        let proposed = self.proposed.as_ref().filter(|_| self.is_pending)?;
         let digest = proposed.digest();
-        if digest == self.agreed.digest() {
-            return None;
-        }
         // The command that advertises this ring may not have been applied yet.
         let own = node.member(node.id())?;
         let is_advertised = own.attribute(&self.attribute) == Some(&digest.to_le_bytes()[..]);
         let is_agreed = is_advertised
             && (node.has_agreement(&self.attribute)
                 || self.ignores_bystanders && self.only_bystanders_differ(node, proposed));
-        is_agreed.then(|| mem::replace(&mut self.agreed, proposed.clone()))
+        if !is_agreed {
+            return None;
+        }
+        self.is_pending = false;
+        Some(mem::replace(&mut self.agreed, proposed.clone()))
     }
 
     /// Whether every live member advertises `ring`, or is outside it and advertises none.

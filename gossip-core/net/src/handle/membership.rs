@@ -136,8 +136,9 @@ impl Handle {
     }
 
     /// Watches [`Handle::ring`]: yields the current ring, and then the latest one whenever it
-    /// differs. A slow consumer skips intermediate rings. [`RingWatch::previous`] has the ring
-    /// before the change. The first ring waits until the node
+    /// differs or one of its members has restarted. A slow consumer skips intermediate rings, but
+    /// still learns of the restart. [`RingWatch::previous`] has the ring before the change, for
+    /// [`Ring::moved`]. The first ring waits until the node
     /// [has found its cluster](crate::Readiness::has_joined).
     ///
     /// Nodes learn of a change at different times, so a key can briefly have two owners or

@@ -11,8 +11,8 @@ use super::current::Current;
 use crate::host::gate::Need;
 use crate::host::waits::{Waiter, poll_item};
 
-/// The placement ring once the node has found its cluster, and then whenever it changes. See
-/// `Handle::watch_ring`.
+/// The placement ring once the node has found its cluster, and then whenever it changes or one of
+/// its members restarts. See `Handle::watch_ring`.
 ///
 /// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
 /// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
