@@ -95,6 +95,15 @@ impl Stream for Registered<TcpStream> {
         self.poll(cx, Direction::Read, |mut stream| stream.read(buffer))
     }
 
+    fn poll_read_with(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+        read: &mut dyn FnMut(SockRef<'_>, &mut [u8]) -> io::Result<usize>,
+    ) -> Poll<io::Result<usize>> {
+        self.poll(cx, Direction::Read, |stream| read(stream.into(), buffer))
+    }
+
     fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.poll(cx, Direction::Write, |mut stream| stream.write(bytes))
     }

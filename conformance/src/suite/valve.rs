@@ -156,6 +156,15 @@ impl Stream for Valved<Box<dyn Stream>> {
         self.0.poll_read(cx, buffer)
     }
 
+    fn poll_read_with(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+        read: &mut dyn FnMut(SockRef<'_>, &mut [u8]) -> io::Result<usize>,
+    ) -> Poll<io::Result<usize>> {
+        self.0.poll_read_with(cx, buffer, read)
+    }
+
     fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         core::task::ready!(self.1.poll_open(cx));
         self.0.poll_write(cx, bytes)

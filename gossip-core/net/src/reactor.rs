@@ -64,7 +64,7 @@ pub trait DatagramSocket: Debug + Send {
         direction: Direction,
         operation: &mut dyn FnMut(SockRef<'_>) -> io::Result<usize>,
     ) -> Poll<io::Result<usize>>;
-    /// Receives one datagram.
+    /// Receives one datagram. It is used on systems without receive timestamps, such as Windows.
     fn poll_recv_from(
         &mut self,
         cx: &mut Context<'_>,
@@ -87,6 +87,21 @@ pub trait Stream: Debug + Send {
     fn poll_connect(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
     /// Reads bytes. Zero means the end of the stream.
     fn poll_read(&mut self, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>>;
+    /// As [`poll_read`](Self::poll_read), but runs `read` in place of the socket's own call. The
+    /// transport uses it on Linux to learn when the bytes arrived, so that a node does not serve
+    /// requests that have expired during a stall.
+    ///
+    /// The default ignores `read` and calls `poll_read`. The node then estimates the arrival from
+    /// the lateness of its timers, which misses short stalls.
+    fn poll_read_with(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+        read: &mut dyn FnMut(SockRef<'_>, &mut [u8]) -> io::Result<usize>,
+    ) -> Poll<io::Result<usize>> {
+        let _ = read;
+        self.poll_read(cx, buffer)
+    }
     /// Writes bytes.
     fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>>;
     /// The socket, for options and shutdown.

@@ -18,6 +18,10 @@ pub(crate) mod socket;
 mod stats;
 pub(crate) mod stream_statistics;
 pub(crate) mod tcp;
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests;
+mod timestamps;
 pub(crate) mod tls;
 pub(crate) mod udp;
 

@@ -132,6 +132,15 @@ impl Stream for Tcp {
         self.poll(cx, Direction::Read, |socket| (&*socket).read(buffer))
     }
 
+    fn poll_read_with(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+        read: &mut dyn FnMut(SockRef<'_>, &mut [u8]) -> io::Result<usize>,
+    ) -> Poll<io::Result<usize>> {
+        self.poll(cx, Direction::Read, |socket| read(socket, buffer))
+    }
+
     fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.poll(cx, Direction::Write, |socket| (&*socket).write(bytes))
     }

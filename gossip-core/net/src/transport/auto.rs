@@ -114,9 +114,10 @@ impl Transport for Auto {
         }
         if received?.is_ready() {
             let now = self.tcp.now();
-            for (from, payload) in self.scratch.iter() {
+            let queue_times = self.scratch.queue_times();
+            for ((from, payload), queue_time) in self.scratch.iter().zip(queue_times) {
                 if self.tcp.handle_udp(now, from, payload) {
-                    datagrams.push(from, payload);
+                    datagrams.push_queued(from, payload, queue_time);
                 }
             }
             // The socket has not registered the waker, and the batch held only probes.

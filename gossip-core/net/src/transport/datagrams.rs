@@ -22,7 +22,26 @@ pub struct Datagrams {
 struct Entry {
     address: SocketAddr,
     bytes: Range<usize>,
-    queue_time: Option<Duration>,
+    queue_time: QueueTime,
+}
+
+/// What a transport knows of the time that a received datagram has waited.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum QueueTime {
+    Exact(Duration),
+    /// Zero if nothing is known. A stream knows only when the last of its bytes arrived.
+    AtLeast(Duration),
+}
+
+impl QueueTime {
+    /// The time to assume. On a busy stream the minimum is near zero even after a long stall, so it
+    /// must not replace the estimate.
+    pub(crate) fn or_estimate(self, estimate: impl FnOnce() -> Duration) -> Duration {
+        match self {
+            Self::Exact(time) => time,
+            Self::AtLeast(time) => time.max(estimate()),
+        }
+    }
 }
 
 impl Datagrams {
@@ -64,6 +83,12 @@ impl Datagrams {
         payload: &[u8],
         queue_time: Option<Duration>,
     ) {
+        let queue_time = queue_time.map_or(QueueTime::AtLeast(Duration::ZERO), QueueTime::Exact);
+        self.push_queued(from, payload, queue_time);
+    }
+
+    /// As [`push_received`](Self::push_received), also for a time that is only a minimum.
+    pub(crate) fn push_queued(&mut self, from: SocketAddr, payload: &[u8], queue_time: QueueTime) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(payload);
         self.entries.push(Entry {
@@ -74,13 +99,14 @@ impl Datagrams {
     }
 
     /// The time that each datagram has waited, in order.
-    pub(crate) fn queue_times(&self) -> impl Iterator<Item = Option<Duration>> {
+    pub(crate) fn queue_times(&self) -> impl Iterator<Item = QueueTime> {
         self.entries().iter().map(|entry| entry.queue_time)
     }
 
     /// Records that the datagrams have waited longer, in this batch.
     pub(crate) fn add_queue_time(&mut self, time: Duration) {
-        for known in self.entries.iter_mut().flat_map(|it| &mut it.queue_time) {
+        for entry in &mut self.entries {
+            let (QueueTime::Exact(known) | QueueTime::AtLeast(known)) = &mut entry.queue_time;
             *known = known.saturating_add(time);
         }
     }
@@ -147,6 +173,14 @@ impl Datagrams {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_estimate_raises_a_minimum_but_not_an_exact_time() {
+        let secs = Duration::from_secs;
+        assert_eq!(QueueTime::Exact(secs(1)).or_estimate(|| secs(2)), secs(1));
+        assert_eq!(QueueTime::AtLeast(secs(1)).or_estimate(|| secs(2)), secs(2));
+        assert_eq!(QueueTime::AtLeast(secs(3)).or_estimate(|| secs(2)), secs(3));
+    }
 
     #[test]
     fn grouping_keeps_the_order_of_each_destination() {

@@ -94,6 +94,15 @@ impl Stream for Detached<TcpStream> {
         attempt(|| self.0.read(buffer))
     }
 
+    fn poll_read_with(
+        &mut self,
+        _: &mut Context<'_>,
+        buffer: &mut [u8],
+        read: &mut dyn FnMut(SockRef<'_>, &mut [u8]) -> io::Result<usize>,
+    ) -> Poll<io::Result<usize>> {
+        attempt(|| read(self.socket(), buffer))
+    }
+
     fn poll_write(&mut self, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         attempt(|| self.0.write(bytes))
     }

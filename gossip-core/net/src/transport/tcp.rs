@@ -25,8 +25,10 @@ use socket2::SockRef;
 
 use super::arrivals::Arrivals;
 use super::connection_pool::{Action, ConnectionId, Mode, Options, Pool, Route};
+use super::datagrams::QueueTime;
 use super::detached::{Detached, NoReactor};
 use super::refusals::Refusals;
+use super::timestamps::{Clocks, StreamArrival};
 use super::tls::Tls;
 use super::{Datagrams, Monitor, Transport, TransportKind};
 use crate::address::mapping::AddressMap;
@@ -77,6 +79,8 @@ pub(crate) struct Tcp {
     is_closing: bool,
     buffer: Vec<u8>,
     origin: std::time::Instant,
+    /// A reading from before every connection. Input can arrive before its connection is accepted.
+    opened_at: Clocks,
     logger: Logger,
     published: Arc<Published>,
 }
@@ -90,6 +94,8 @@ impl Tcp {
         reactor: &Arc<dyn Reactor>,
     ) -> io::Result<Self> {
         let local = listener.local_addr()?;
+        // Linux stamps packets only while a socket asks for it, so a first connection needs this.
+        StreamArrival::request(&SockRef::from(&listener));
         let mut advertised = config.advertise.unwrap_or(local);
         if advertised.port() == 0 {
             advertised.set_port(local.port());
@@ -124,6 +130,7 @@ impl Tcp {
             is_closing: false,
             buffer: vec![0; READ_BYTES],
             origin: std::time::Instant::now(),
+            opened_at: Clocks::now(),
             logger: queued_logger(&config.name),
             published: Arc::default(),
         })
@@ -237,7 +244,9 @@ impl Tcp {
             Phase::Open | Phase::ReadOnly => tls.accept(remote),
         });
         let (session, stream) = (session.transpose()?, self.reactor.stream(stream)?);
-        let connection = Connection::new(stream, session, remote, self.ready.ticket(id), phase);
+        let ticket = self.ready.ticket(id);
+        let arrival = StreamArrival::new(self.opened_at);
+        let connection = Connection::new(stream, session, remote, ticket, phase, arrival);
         self.ready.push(&connection.ticket);
         self.connections.insert(id, connection);
         Ok(())
@@ -354,11 +363,13 @@ impl Tcp {
                 self.ready.push(&connection.ticket);
                 let bytes = self.buffer.get(..length).unwrap_or_default();
                 let limit = datagrams.len().saturating_add(DATAGRAMS_PER_VISIT);
+                let queue_time = QueueTime::AtLeast(connection.min_queue_time());
                 let mut chunks = bytes.chunks(DECODE_BYTES);
                 while datagrams.len() < limit
                     && let Some(chunk) = chunks.next()
                 {
-                    let deliver = |from, payload: &[u8]| datagrams.push(from, payload);
+                    let deliver =
+                        |from, payload: &[u8]| datagrams.push_queued(from, payload, queue_time);
                     self.pool.handle_bytes(now, id, chunk, deliver);
                 }
                 chunks.for_each(|chunk| connection.unread(chunk));

@@ -1,4 +1,4 @@
-//! Estimates how long a datagram has waited, for transports that do not report it.
+//! Estimates how long a datagram has waited, for transports that report no time or only a minimum.
 //!
 //! A request carries the time that its sender will still wait. If the event loop stalls, that time
 //! passes while the request lies in the socket. The loop learns of a stall from a missed deadline.

@@ -4,10 +4,12 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use super::ready::Ticket;
-use crate::reactor::Stream;
+use crate::reactor::{SockRef, Stream};
 use crate::transport::detached::Detached;
+use crate::transport::timestamps::StreamArrival;
 use crate::transport::tls::Session;
 
 /// Every method that returns `WouldBlock` has arranged for `ticket` to be queued again.
@@ -39,6 +41,7 @@ impl Connection {
         remote: SocketAddr,
         ticket: Arc<Ticket>,
         phase: Phase,
+        arrival: StreamArrival,
     ) -> Self {
         let waker = Waker::from(Arc::clone(&ticket));
         Self {
@@ -47,7 +50,11 @@ impl Connection {
             phase,
             has_received: false,
             unread: Vec::new(),
-            socket: Socket { stream, waker },
+            socket: Socket {
+                stream,
+                waker,
+                arrival,
+            },
             session,
         }
     }
@@ -82,6 +89,11 @@ impl Connection {
         };
         self.has_received = true;
         Ok(length)
+    }
+
+    /// The time that the bytes of the last read have waited at least.
+    pub(super) fn min_queue_time(&self) -> Duration {
+        self.socket.arrival.min_age()
     }
 
     /// Keeps the end of the last read for the next one, whose buffer must be as large.
@@ -131,6 +143,7 @@ impl Connection {
 struct Socket {
     stream: Box<dyn Stream>,
     waker: Waker,
+    arrival: StreamArrival,
 }
 
 impl Socket {
@@ -138,16 +151,26 @@ impl Socket {
         &mut self,
         poll: impl FnOnce(&mut dyn Stream, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> io::Result<T> {
-        match poll(&mut *self.stream, &mut Context::from_waker(&self.waker)) {
-            Poll::Ready(result) => result,
-            Poll::Pending => Err(ErrorKind::WouldBlock.into()),
-        }
+        let cx = &mut Context::from_waker(&self.waker);
+        to_result(poll(&mut *self.stream, cx))
+    }
+}
+
+fn to_result<T>(poll: Poll<io::Result<T>>) -> io::Result<T> {
+    match poll {
+        Poll::Ready(result) => result,
+        Poll::Pending => Err(ErrorKind::WouldBlock.into()),
     }
 }
 
 impl Read for Socket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.attempt(|stream, cx| stream.poll_read(cx, buffer))
+        if !StreamArrival::IS_SUPPORTED {
+            return self.attempt(|stream, cx| stream.poll_read(cx, buffer));
+        }
+        let cx = &mut Context::from_waker(&self.waker);
+        let read = &mut |socket: SockRef<'_>, buffer: &mut [u8]| self.arrival.read(&socket, buffer);
+        to_result(self.stream.poll_read_with(cx, buffer, read))
     }
 }
 

@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
 use crate::reactor::start_connect;
+use crate::transport::timestamps::StreamArrival;
 
 /// The accept queue holds a whole cluster that dials one seed at the same time.
 const BACKLOG: i32 = 1024;
@@ -72,6 +73,7 @@ pub(super) fn tune(socket: &SockRef<'_>) -> io::Result<()> {
     socket.set_tcp_nodelay(true)?;
     // Some systems refuse a size above their limit. Their default is small enough.
     let _ = socket.set_send_buffer_size(SEND_BUFFER_BYTES);
+    StreamArrival::request(socket);
     Ok(())
 }
 

@@ -4,7 +4,6 @@ use std::io::{self, ErrorKind, IoSliceMut};
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::{Instant, SystemTime};
 
 use quinn_udp::{RecvMeta, UdpSocketState};
 use socket2::SockRef;
@@ -12,6 +11,7 @@ use socket2::SockRef;
 use crate::reactor::{DatagramSocket, Direction};
 use crate::transport::Datagrams;
 use crate::transport::arrivals::Arrivals;
+use crate::transport::timestamps::{self, Clocks};
 
 /// A slot of this size holds any datagram and any coalesced run, so nothing is truncated.
 const SLOT_BYTES: usize = 65_536;
@@ -31,7 +31,7 @@ pub(super) struct Receiver {
     /// Zeroed by the allocator, so a page costs memory only once a datagram has been written to it.
     buffer: Vec<u8>,
     /// When a call last left the socket empty.
-    emptied_at: Instant,
+    emptied_at: Clocks,
 }
 
 impl Receiver {
@@ -40,7 +40,9 @@ impl Receiver {
         // The portable path cannot split coalesced datagrams, and a supplied socket may use GRO.
         let has_offload = set_gro(socket, batching.is_some()) && batching.is_some();
         if batching.is_some() {
-            request_timestamps(socket);
+            request_batch_timestamps(socket);
+        } else {
+            timestamps::request(&SockRef::from(socket));
         }
         let slots = if batching.is_some() { MIN_SLOTS } else { 1 };
         Self {
@@ -48,7 +50,7 @@ impl Receiver {
             has_offload,
             arrivals: None,
             buffer: vec![0; slots * SLOT_BYTES],
-            emptied_at: Instant::now(),
+            emptied_at: Clocks::now(),
         }
     }
 
@@ -64,9 +66,7 @@ impl Receiver {
         datagrams: &mut Datagrams,
     ) -> Poll<io::Result<()>> {
         let Some(state) = &self.batching else {
-            let (length, from) = ready!(socket.poll_recv_from(cx, &mut self.buffer))?;
-            datagrams.push(from, self.buffer.get(..length).unwrap_or_default());
-            return Poll::Ready(Ok(()));
+            return self.poll_receive_one(cx, socket, datagrams);
         };
         let slots = self.buffer.len() / SLOT_BYTES;
         let arrivals = self.arrivals.as_ref();
@@ -92,6 +92,34 @@ impl Receiver {
         }
         Poll::Ready(Ok(()))
     }
+
+    /// The portable path.
+    fn poll_receive_one(
+        &mut self,
+        cx: &mut Context<'_>,
+        socket: &mut dyn DatagramSocket,
+        datagrams: &mut Datagrams,
+    ) -> Poll<io::Result<()>> {
+        if !timestamps::IS_SUPPORTED {
+            let (length, from) = ready!(socket.poll_recv_from(cx, &mut self.buffer))?;
+            datagrams.push(from, self.buffer.get(..length).unwrap_or_default());
+            return Poll::Ready(Ok(()));
+        }
+        let receive = &mut |socket: SockRef<'_>| {
+            let result = timestamps::receive_from(&socket, &mut self.buffer);
+            let now = Clocks::now();
+            // `Pending` would not prove this, because a reactor's readiness is stale after a stall.
+            if matches!(&result, Err(error) if error.kind() == ErrorKind::WouldBlock) {
+                self.emptied_at = now;
+            }
+            let (length, from, timestamp) = result?;
+            let payload = self.buffer.get(..length).unwrap_or_default();
+            let queue_time = timestamp.map(|it| now.age_of(it, self.emptied_at));
+            datagrams.push_received(from, payload, queue_time);
+            Ok(length)
+        };
+        socket.poll_io(cx, Direction::Read, receive).map_ok(drop)
+    }
 }
 
 /// Receives into the slots of `buffer`, and splits coalesced runs. Returns the slots used.
@@ -101,7 +129,7 @@ fn receive_batch(
     buffer: &mut [u8],
     datagrams: &mut Datagrams,
     arrivals: Option<&Arrivals>,
-    emptied_at: &mut Instant,
+    emptied_at: &mut Clocks,
 ) -> io::Result<usize> {
     let mut chunks = buffer.chunks_mut(SLOT_BYTES);
     let count = chunks.len();
@@ -109,13 +137,7 @@ fn receive_batch(
     let slots = slots.get_mut(..count).unwrap_or_default();
     let mut metadata = [RecvMeta::default(); MAX_SLOTS];
     let used = state.recv(socket.into(), slots, &mut metadata)?;
-    let now = Instant::now();
-    let wall = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    // The kernel's timestamps follow the wall clock, which may have been set since.
-    let max_queue_time = now.saturating_duration_since(*emptied_at);
-    if used < count {
-        *emptied_at = now;
-    }
+    let now = Clocks::now();
     for (slot, meta) in slots.iter().zip(&metadata).take(used) {
         let bytes = slot.get(..meta.len).unwrap_or_default();
         if let (Some(arrivals), Some(to)) = (arrivals, meta.dst_ip) {
@@ -124,12 +146,13 @@ fn receive_batch(
         if bytes.is_empty() {
             datagrams.push(meta.addr, bytes);
         }
-        let queue_time = meta
-            .timestamp
-            .map(|arrived| wall.saturating_sub(arrived).min(max_queue_time));
+        let queue_time = meta.timestamp.map(|it| now.age_of(it, *emptied_at));
         for payload in bytes.chunks(meta.stride.max(1)) {
             datagrams.push_received(meta.addr, payload, queue_time);
         }
+    }
+    if used < count {
+        *emptied_at = now;
     }
     Ok(used)
 }
@@ -147,16 +170,17 @@ fn set_gro(_: &UdpSocket, _: bool) -> bool {
     false
 }
 
-/// Asks for the arrival time of each datagram. After a refusal, the node estimates it.
+/// Asks for timestamps in the form that `quinn-udp` reads. After a refusal, the node estimates the
+/// wait.
 #[cfg(target_os = "linux")]
-fn request_timestamps(socket: &UdpSocket) {
+fn request_batch_timestamps(socket: &UdpSocket) {
     use nix::sys::socket::setsockopt;
     use nix::sys::socket::sockopt::ReceiveTimestampns;
     let _ = setsockopt(socket, ReceiveTimestampns, &true);
 }
 
 #[cfg(not(target_os = "linux"))]
-fn request_timestamps(_: &UdpSocket) {}
+fn request_batch_timestamps(_: &UdpSocket) {}
 
 /// Asks for the destination address of each datagram. After a refusal, it stays unknown.
 #[cfg(target_os = "linux")]

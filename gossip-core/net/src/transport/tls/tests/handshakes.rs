@@ -309,3 +309,13 @@ fn a_peers_last_data_is_readable_after_a_write_has_failed() {
     server.drain();
     assert_eq!(server.received.len(), 20_000, "{:?}", server.error);
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_connection_reports_a_stall() {
+    use crate::transport::TransportKind;
+    use crate::transport::tests::{assert_reports_stalls, config};
+
+    let disk = Disk::of(&Ca::new("ca"));
+    assert_reports_stalls(&config(TransportKind::Tcp), Some(disk.start()));
+}
