@@ -55,8 +55,26 @@ fn a_burst_of_calls_whose_handlers_call_their_own_topic_succeeds() {
             start_outer_call(&mut callers, &mut cluster, call % nodes, size);
         }
         for call in callers.finish(&mut cluster) {
-            assert!(call.result.is_ok() && call.took < 2 * SECOND, "{call:?}");
+            assert!(call.result.is_ok() && call.took < 500 * MILLI, "{call:?}");
         }
+    }
+}
+
+#[test]
+fn nested_calls_proceed_while_other_calls_of_their_topic_keep_finishing() {
+    let mut cluster = nested(1);
+    let mut callers = Callers::default();
+    for _ in 0..2000 {
+        start_outer_call(&mut callers, &mut cluster, 0, 4);
+    }
+    for _ in 0..100 {
+        callers.start(&mut cluster, 0, async |node, _| {
+            node.call("work", "", numbered(0, 4), 5 * SECOND).await
+        });
+        cluster.pass(5 * MILLI);
+    }
+    for call in callers.finish(&mut cluster) {
+        assert!(call.result.is_ok() && call.took < 100 * MILLI, "{call:?}");
     }
 }
 

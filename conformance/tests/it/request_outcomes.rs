@@ -202,3 +202,18 @@ fn a_server_that_resumes_serves_only_the_requests_that_are_still_awaited() {
     assert_eq!(pair.served(), [0]);
     assert_eq!(pair.error(20), RequestError::TimedOut);
 }
+
+#[test]
+fn a_stall_that_misses_no_timer_serves_no_request_that_was_abandoned() {
+    let mut pair = Pair::new(padded);
+    for round in 0..20 {
+        pair.request(SECOND);
+        pair.cluster.pass(50 * MILLI);
+        pair.cluster.pause(0);
+        pair.request(120 * MILLI);
+        pair.cluster.pass(300 * MILLI);
+        pair.cluster.resume(0);
+        pair.cluster.pass(770 * MILLI);
+        assert_eq!(pair.served().last(), Some(&(2 * round)));
+    }
+}

@@ -458,8 +458,11 @@ mod tests {
             Message::Ask { .. }
             | Message::Answer { .. }
             | Message::QueryRefusal { .. }
-            | Message::QueryFailure { .. } => {
-                cfg!(feature = "queries")
+            | Message::QueryFailure { .. }
+            | Message::Request { .. }
+            | Message::QueryProgress { .. } => cfg!(feature = "queries"),
+            Message::RequestPart { .. } | Message::AnswerPart { .. } => {
+                HAS_MAP && cfg!(feature = "queries")
             }
             Message::Direct(_) => cfg!(feature = "messages"),
             Message::Broadcasts(_) => cfg!(feature = "broadcast-channel"),

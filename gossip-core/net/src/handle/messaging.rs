@@ -34,7 +34,7 @@ impl Handle {
     /// after the timeout.
     ///
     /// For each member and topic, [256](gossip_core::MAX_QUERIES) requests may be on their way or
-    /// unread, and 4 MiB of those that exceed a datagram. A further one waits until its timeout. A
+    /// unread, and about 4 MiB of those that exceed a datagram. A further one waits until its timeout. A
     /// request that is being served does not count, so a handler may make requests of its own.
     ///
     /// A request can fail without waiting. The async form then yields once, but a retry should still

@@ -1,7 +1,7 @@
 //! A reusable batch of datagrams.
 
 use std::net::SocketAddr;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
 const FULL_BATCH_DATAGRAMS: usize = 256;
@@ -34,12 +34,18 @@ pub(crate) enum QueueTime {
 }
 
 impl QueueTime {
-    /// The time to assume. On a busy stream the minimum is near zero even after a long stall, so it
-    /// must not replace the estimate.
-    pub(crate) fn or_estimate(self, estimate: impl FnOnce() -> Duration) -> Duration {
+    /// The bounds on the time, given those of the event loop. On a busy stream the minimum is near
+    /// zero even after a long stall, so it must not replace the loop's.
+    pub(crate) fn within(
+        self,
+        of_loop: impl FnOnce() -> RangeInclusive<Duration>,
+    ) -> RangeInclusive<Duration> {
         match self {
-            Self::Exact(time) => time,
-            Self::AtLeast(time) => time.max(estimate()),
+            Self::Exact(time) => time..=time,
+            Self::AtLeast(time) => {
+                let (min, max) = of_loop().into_inner();
+                time.max(min)..=time.max(max)
+            }
         }
     }
 }
@@ -177,9 +183,10 @@ mod tests {
     #[test]
     fn an_estimate_raises_a_minimum_but_not_an_exact_time() {
         let secs = Duration::from_secs;
-        assert_eq!(QueueTime::Exact(secs(1)).or_estimate(|| secs(2)), secs(1));
-        assert_eq!(QueueTime::AtLeast(secs(1)).or_estimate(|| secs(2)), secs(2));
-        assert_eq!(QueueTime::AtLeast(secs(3)).or_estimate(|| secs(2)), secs(3));
+        let bounds = |time: QueueTime| time.within(|| secs(2)..=secs(5));
+        assert_eq!(bounds(QueueTime::Exact(secs(1))), secs(1)..=secs(1));
+        assert_eq!(bounds(QueueTime::AtLeast(secs(1))), secs(2)..=secs(5));
+        assert_eq!(bounds(QueueTime::AtLeast(secs(3))), secs(3)..=secs(5));
     }
 
     #[test]

@@ -61,7 +61,9 @@ fn reported_wait(from: &mut dyn Transport, to: &mut dyn Transport, stall: Durati
     thread::sleep(stall);
     loop {
         if let Some(queue_time) = receive(to).queue_times().next() {
-            let reported = queue_time.or_estimate(|| Duration::ZERO);
+            let reported = *queue_time
+                .within(|| Duration::ZERO..=Duration::ZERO)
+                .start();
             assert!(reported <= sent_at.elapsed(), "{reported:?}");
             return reported;
         }

@@ -2,6 +2,7 @@
 
 use alloc::vec;
 use core::net::SocketAddr;
+use core::ops::RangeInclusive;
 use core::time::Duration;
 
 use crate::api::command::CommandError;
@@ -54,11 +55,12 @@ pub trait HostedRequests {
     /// Ends an open query without an event or a result.
     fn cancel_query(&mut self, id: QueryId);
 
-    /// As [`Node::handle_datagram`], for a datagram that has waited in the socket for `queue_time`.
+    /// As [`Node::handle_datagram`], for a datagram that has waited in the socket for a time
+    /// within `queue_time`.
     fn handle_queued_datagram(
         &mut self,
         now: Instant,
-        queue_time: Duration,
+        queue_time: RangeInclusive<Duration>,
         from: SocketAddr,
         datagram: &[u8],
     );
@@ -154,13 +156,13 @@ impl HostedRequests for Node {
     fn handle_queued_datagram(
         &mut self,
         now: Instant,
-        queue_time: Duration,
+        queue_time: RangeInclusive<Duration>,
         from: SocketAddr,
         datagram: &[u8],
     ) {
         self.queries.queue_time = queue_time;
         self.handle_datagram(now, from, datagram);
-        self.queries.queue_time = Duration::ZERO;
+        self.queries.queue_time = Duration::ZERO..=Duration::ZERO;
     }
 
     fn set_request_events(&mut self, is_enabled: bool) {

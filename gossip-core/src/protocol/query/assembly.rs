@@ -14,6 +14,8 @@ const MAX_RANGES: usize = 1024;
 /// A payload of which parts are missing.
 #[derive(Debug)]
 pub(super) struct Assembly {
+    size: usize,
+    /// Empty once the payload is complete.
     bytes: Vec<u8>,
     /// Ascending, and separated by gaps.
     received: Vec<Range<usize>>,
@@ -22,9 +24,14 @@ pub(super) struct Assembly {
 impl Assembly {
     pub(super) fn new(size: usize) -> Self {
         Self {
+            size,
             bytes: vec![0; size],
             received: Vec::new(),
         }
+    }
+
+    pub(super) const fn size(&self) -> usize {
+        self.size
     }
 
     /// Adds a part, which may overlap earlier ones. Returns the payload if that completes it.

@@ -12,7 +12,7 @@ use crate::context::Env;
 const QUERY_PRESSURE_THRESHOLD: usize = 8 * MAX_QUERIES;
 const MIN_QUERY_BUDGET: usize = 32;
 
-/// The bytes of a large request that count as one slot, so that a budget holds 4 MiB.
+/// The bytes of a large request that count as one slot, so that a budget is full at 4 MiB.
 const BYTES_PER_SLOT: usize = 16 << 10;
 
 /// The limit that a query counts against. Each member has its own, so one that does not answer

@@ -118,6 +118,9 @@ mod tests {
             ticket: Ticket([ticket; 6]),
             left: 1000,
             waited: Duration::ZERO,
+            target: None,
+            wanted: Wanted::SmallAnswer,
+            span: None,
             name: Key::new("who").unwrap(),
             payload: b"",
         }

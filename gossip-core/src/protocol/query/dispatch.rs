@@ -14,7 +14,7 @@ use crate::context::{
 use crate::protocol::trust::Source;
 use crate::wire::datagram::Datagram;
 use crate::wire::message::{FailureCause, Message};
-use crate::wire::request::Progress;
+use crate::wire::request::{Progress, Wanted};
 
 /// What the node has to do after a query message has been handled.
 #[must_use]
@@ -41,7 +41,22 @@ impl Queries {
     ) -> FollowUp {
         let body = datagram.items.bytes();
         let sender = source.sender;
-        if let Some(request) = QueryRequest::read(datagram.message, body, self.queue_time) {
+        let min_wait = *self.queue_time.start();
+        if let Some(mut request) = QueryRequest::read(datagram.message, body, min_wait) {
+            // Only these leave as soon as they begin. A retransmission wants a receipt.
+            let is_first_attempt = request.wanted == Wanted::AnyAnswer;
+            if is_first_attempt && access.is_trusted() && min_wait < *self.queue_time.end() {
+                let max_wait = *self.queue_time.end();
+                let wait = self
+                    .ages
+                    .estimate(env.now, sender, request.ticket, max_wait);
+                request.waited = min_wait.max(wait);
+                if request.timeout() <= wait {
+                    // The age of its retransmissions is unknown, so they must meet a refusal.
+                    request.waited = core::time::Duration::ZERO;
+                    return self.on_request(env, members, effects, source, Access::Closed, request);
+                }
+            }
             return self.on_request(env, members, effects, source, access, request);
         }
         let requester = &mut self.requester;
@@ -153,6 +168,7 @@ impl Queries {
         self.requester.release_if_idle();
         self.responder.on_round(env);
         self.deferred.expire(env.now);
+        self.ages.on_round(env.now);
     }
 }
 

@@ -93,8 +93,8 @@ pub(crate) enum Access {
     Granted,
     /// The source address is not known to belong to the member.
     Unauthorised,
-    /// This node is leaving. It repeats its answers, and refuses new requests, so that the
-    /// requester can turn elsewhere.
+    /// This node is leaving, or the request has expired. A new one is refused, so that the requester
+    /// can turn elsewhere, but answers are repeated.
     Closed,
     /// This node is not up yet. It ignores the request, which is retransmitted.
     Unavailable,

@@ -11,8 +11,9 @@ use crate::base::origin::Origin;
 use crate::base::query_id::AnswerToken;
 use crate::base::time::Instant;
 
-/// The maximum total size. A further answer is lost.
-const MAX_LARGE_ANSWER_BYTES: usize = 256 << 20;
+/// The maximum total size. One requester's answers of one topic may take half of what the others
+/// leave. A further answer is lost, so this is far above what the backlogs let a prompt handler reach.
+const MAX_LARGE_ANSWER_BYTES: usize = 1 << 30;
 
 /// While a requester has yet to receive this much of a topic's answers, its further requests stay in
 /// the topic's queue. A handler is usually faster than the network.
@@ -52,7 +53,9 @@ impl LargeAnswers {
     /// Keeps an answer unless the limit is reached. Returns whether it does.
     pub(super) fn insert(&mut self, token: AnswerToken, answer: LargeAnswer) -> bool {
         let bytes = self.bytes.saturating_add(answer.payload.len());
-        if bytes > MAX_LARGE_ANSWER_BYTES {
+        let backlog = self.backlogs.get(&answer.topic);
+        let own_bytes = backlog.map_or(0, |it| it.get(&requester(token, &answer)));
+        if bytes.saturating_add(own_bytes) > MAX_LARGE_ANSWER_BYTES {
             return false;
         }
         self.bytes = bytes;

@@ -14,6 +14,7 @@
 //! | [`incoming`], [`open`], [`shares`] | Their decoded form, their state and their limits |
 //! | [`topics`] | The queues of the topics that have their own consumer |
 //! | `parts`, [`assembly`], [`large_answers`] | Payloads that exceed a datagram |
+//! | [`ages`] | How long they have waited in the socket |
 //! | [`finished`] | The records and answers of finished incoming requests |
 //! | [`diagnostic`] | The topics that the node answers itself |
 //! | [`deferred`] | Incoming requests from addresses that are being validated |
@@ -26,6 +27,7 @@
 //! - A finished query leaves no state. An incoming request is kept only while duplicates may
 //!   arrive.
 
+mod ages;
 mod assembly;
 mod budgets;
 mod deferred;
@@ -49,6 +51,7 @@ mod tests;
 mod tickets;
 mod topics;
 
+use core::ops::RangeInclusive;
 use core::time::Duration;
 
 use siphasher::sip::SipHasher13;
@@ -80,8 +83,9 @@ pub(crate) struct Queries {
     pub(crate) requester: Requester,
     pub(crate) responder: Responder,
     pub(crate) deferred: Deferred,
-    /// How long the current datagram may have waited in the socket.
-    pub(crate) queue_time: Duration,
+    /// The bounds on how long the current datagram has waited in the socket.
+    pub(crate) queue_time: RangeInclusive<Duration>,
+    ages: ages::Ages,
 }
 
 impl Queries {
@@ -91,7 +95,8 @@ impl Queries {
             requester: Requester::new(ticket_key),
             responder: Responder::default(),
             deferred: Deferred::default(),
-            queue_time: Duration::ZERO,
+            queue_time: Duration::ZERO..=Duration::ZERO,
+            ages: ages::Ages::default(),
         }
     }
 

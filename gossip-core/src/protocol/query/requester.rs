@@ -38,6 +38,9 @@ use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, Receiver, T
 use crate::model::membership::{MemberState, Record, Table};
 use crate::wire::request::Span;
 
+/// The maximum total size of the large answers that have begun to arrive. A flow sends two at a time.
+const MAX_ARRIVING_ANSWER_BYTES: usize = 256 << 20;
+
 /// A smaller step of the wall clock is the rounding of its readings, not a sleep of the host.
 const MIN_SLEEP: Duration = Duration::from_millis(10);
 
@@ -59,6 +62,8 @@ struct Open {
     numbers: BTreeMap<QueryId, u64>,
     deadlines: BTreeSet<(Instant, u64)>,
     budgets: Budgets,
+    /// The size of the large answers that are arriving.
+    answer_bytes: usize,
     /// The results that [`Requester::poll_result`] has yet to return.
     #[cfg(feature = "unstable-hosting")]
     results: VecDeque<(QueryId, Result<Value, NoAnswer>)>,
@@ -437,10 +442,16 @@ impl Requester {
             return None;
         }
         let (size, _) = span.locate(part.len())?;
-        let assembly = query
-            .answer
-            .get_or_insert_with(|| Box::new(Assembly::new(size)));
-        let payload = assembly.add(span, part)?;
+        if query.answer.is_none() {
+            let bytes = self.open.answer_bytes.saturating_add(size);
+            if bytes > MAX_ARRIVING_ANSWER_BYTES {
+                self.give_up(effects, position, NoAnswer::AnswerLost);
+                return None;
+            }
+            self.open.answer_bytes = bytes;
+            query.answer = Some(Box::new(Assembly::new(size)));
+        }
+        let payload = query.answer.as_mut()?.add(span, part)?;
         self.report_answer(effects, position, from, payload);
         Some(())
     }
@@ -520,6 +531,7 @@ impl Requester {
     ) {
         if let Some((_, query, target)) = self.find_unanswered(from.id, ticket)
             && matches!(query.form, Form::Large { .. })
+            && query.slots.is_some()
             && target.generation == Some(from.generation)
         {
             let id = PayloadId::Request(ticket);
@@ -650,6 +662,9 @@ impl Requester {
         let query = self.open.queries.remove(&first)?;
         self.open.numbers.remove(&query.id);
         self.open.deadlines.remove(&(query.until, first));
+        if let Some(answer) = &query.answer {
+            self.open.answer_bytes = self.open.answer_bytes.saturating_sub(answer.size());
+        }
         if let Some(slots) = &query.slots {
             self.open.budgets.free(slots);
         }

@@ -8,7 +8,8 @@
 //! - A request is delivered at most once, however often it arrives (rules Q4, Q4b).
 //! - A request is never both delivered and refused, in either order (rule Q7).
 //! - No byte of a large payload is kept before all of it is admitted (rule Q11).
-//! - Each operation takes O(log n) for n open or finished requests, amortised.
+//! - Each operation takes O(log n) for n open or finished requests, amortised. Only taking a request
+//!   may search the queue of its topic, past those of requesters with a backlog of answers.
 
 #[cfg(feature = "unstable-hosting")]
 mod hosted;
@@ -42,6 +43,10 @@ pub use hosted::TakenRequest;
 /// The maximum number of answers that wait for address validation. A further one is sent when its
 /// request is retransmitted.
 const MAX_HELD_ANSWERS: usize = 1024;
+
+/// How many times the size of a large request counts if it becomes an event. They then all fit the
+/// queues of events, whose overflow would discard other events too.
+const EVENT_BYTES_FACTOR: usize = 4;
 
 const FORGOTTEN: Outcome = Outcome::Failed(FailureCause::Forgotten);
 
@@ -179,6 +184,10 @@ impl Responder {
         if request.span.is_none() {
             size = size.saturating_add(request.payload.len());
         }
+        let mut bytes = large_size;
+        if bytes > 0 && !self.topics.is_claimed(&request.name) {
+            bytes = bytes.saturating_mul(EVENT_BYTES_FACTOR);
+        }
         let open = OpenRequest {
             source,
             signature,
@@ -191,7 +200,7 @@ impl Responder {
             usage: Usage {
                 open: 1,
                 unread: 1,
-                bytes: large_size,
+                bytes,
             },
             stage: Stage::Emitted,
             review: None,

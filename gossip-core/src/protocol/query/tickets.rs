@@ -20,6 +20,9 @@ use crate::context::Env;
 /// The bit of a ticket's second byte that marks the other seven as an epoch.
 pub(super) const EPOCH_FLAG: u8 = 0x80;
 
+/// The time after which ticks and epochs repeat.
+pub(super) const TICKET_PERIOD_MS: u64 = 128_000;
+
 /// The rounds of the Feistel network. Four suffice only for blocks much wider than 32 bits.
 const ROUNDS: u8 = 8;
 
@@ -35,6 +38,13 @@ pub(super) struct Tickets {
     latest: u64,
     /// The wall clock minus the monotonic clock at the first query, in milliseconds.
     clock_offset: Option<u64>,
+}
+
+/// When a ticket's query began, in milliseconds of its requester's clock within the period.
+pub(super) fn time_of(ticket: Ticket) -> u64 {
+    let Ticket([tick, epoch, ..]) = ticket;
+    let ticks = u16::from_le_bytes([tick, epoch & !EPOCH_FLAG]);
+    u64::from(ticks).saturating_mul(1000) / 256
 }
 
 impl Tickets {
@@ -61,7 +71,7 @@ impl Tickets {
         let elapsed = crate::base::time::millis(env.now - Instant::ORIGIN);
         let wall = env.clock.wall(env.now).as_millis();
         let offset = self.clock_offset.get_or_insert(wall.wrapping_sub(elapsed));
-        let ticks = (offset.wrapping_add(elapsed) % 128_000).saturating_mul(256) / 1000;
+        let ticks = (offset.wrapping_add(elapsed) % TICKET_PERIOD_MS).saturating_mul(256) / 1000;
         let [tick, epoch, ..] = ticks.to_le_bytes();
         TicketTime([tick, EPOCH_FLAG | epoch])
     }

@@ -48,9 +48,13 @@ pub(crate) struct Topics {
 }
 
 impl Topics {
+    pub(super) fn is_claimed(&self, topic: &Key) -> bool {
+        self.claimed.contains_key(topic)
+    }
+
     /// Whether a request of this topic would reach a consumer.
     pub(super) fn has_consumer(&self, topic: &Key) -> bool {
-        if self.claimed.contains_key(topic) {
+        if self.is_claimed(topic) {
             return true;
         }
         !self.is_closed && self.withdrawn.iter().all(|(other, _)| other != topic)

@@ -5,8 +5,8 @@
 //! expires. The server therefore leaves requests in the node while the handlers' backlog would last
 //! for most of a timeout at their current rate.
 //!
-//! The limit lapses while no handler finishes, because they may be waiting for requests of this very
-//! topic.
+//! Only handlers that have taken long count towards that rate, and the limit lapses while none
+//! finishes. They may be waiting for requests of this very topic, which must then get through.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(super) struct Load {
     by_caller: BTreeMap<NodeId, usize>,
     period: Duration,
     period_end: Instant,
-    /// The handlers that have finished in this period, and in the one before.
+    /// The handlers that have finished in this period and in the one before, after a period or more.
     finished: usize,
     finished_before: usize,
 }
@@ -42,9 +42,11 @@ impl Load {
         *count = count.saturating_add(1);
     }
 
-    pub(super) fn on_finished(&mut self, now: Instant, from: NodeId) {
-        self.advance(now);
-        self.finished = self.finished.saturating_add(1);
+    pub(super) fn on_finished(&mut self, now: Instant, from: NodeId, taken_at: Instant) {
+        if now - taken_at >= self.period {
+            self.advance(now);
+            self.finished = self.finished.saturating_add(1);
+        }
         self.serving = self.serving.saturating_sub(1);
         match self.by_caller.get_mut(&from) {
             Some(count @ 2..) => *count = count.saturating_sub(1),

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker, ready};
 
 use futures_core::Stream;
 use gossip_core::hosting::{HostedRequests, OFFER_PREFIX};
-use gossip_core::{AnswerToken, Key, MAX_KEY, NodeId, Value};
+use gossip_core::{AnswerToken, Instant, Key, MAX_KEY, NodeId, Value};
 
 use super::load::Load;
 use crate::api::placement::offer_attribute;
@@ -116,6 +116,7 @@ impl<T> Stream for Server<T> {
                 host: self.host.clone(),
                 handlers: Arc::clone(&self.handlers),
                 from: query.from,
+                taken_at: self.host.now(),
                 token: query.token,
                 is_sent: AtomicBool::new(false),
             };
@@ -190,6 +191,7 @@ struct Reply {
     host: Host,
     handlers: Arc<Handlers>,
     from: NodeId,
+    taken_at: Instant,
     token: AnswerToken,
     is_sent: AtomicBool,
 }
@@ -200,7 +202,9 @@ impl Reply {
             // The caller has given up, or learns of the failure. The handler can change neither.
             let _ = self.host.send_reply(self.token, answer);
             let mut handlers = self.handlers.lock();
-            handlers.0.on_finished(self.host.now(), self.from);
+            handlers
+                .0
+                .on_finished(self.host.now(), self.from, self.taken_at);
             let server = handlers.1.take();
             drop(handlers);
             if let Some(server) = server {

@@ -133,7 +133,8 @@ impl Driver {
         for ((from, payload), queue_time) in inbound.iter().zip(inbound.queue_times()).take(limit) {
             let (now, from) = (state.now(), state.network.incoming(from));
             self.heap.on_received(payload.len());
-            let queue_time = queue_time.or_estimate(|| self.stalls.queue_time(now));
+            let queue_time =
+                queue_time.within(|| self.stalls.queue_time(now)..=self.stalls.max_queue_time(now));
             state
                 .node
                 .handle_queued_datagram(now, queue_time, from, payload);

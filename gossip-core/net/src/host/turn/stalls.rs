@@ -15,7 +15,12 @@ const MIN_BACKLOG_TIME: Duration = Duration::from_millis(10);
 
 /// The latest stall of the event loop, while its backlog may be unread.
 #[derive(Debug, Default)]
-pub(crate) struct Stalls(Option<Stall>);
+pub(crate) struct Stalls {
+    latest: Option<Stall>,
+    /// When the transport had nothing to receive, twice and at least [`MIN_BACKLOG_TIME`] apart.
+    drained: Instant,
+    drained_before: Instant,
+}
 
 #[derive(Debug)]
 struct Stall {
@@ -37,8 +42,8 @@ impl Stalls {
         // long sleep must not make fresh requests look old.
         let began = last_turn.max(deadline - lateness);
         // The backlog of an earlier stall is still in front.
-        let earlier = self.0.as_ref().filter(|it| it.has_backlog(last_turn));
-        self.0 = Some(Stall {
+        let earlier = self.latest.as_ref().filter(|it| it.has_backlog(last_turn));
+        self.latest = Some(Stall {
             began: earlier.map_or(began, |it| it.began),
             ended: now,
             is_drained: false,
@@ -46,16 +51,29 @@ impl Stalls {
     }
 
     /// Records that the transport has nothing to receive.
-    pub(crate) const fn on_drained(&mut self) {
-        if let Some(stall) = &mut self.0 {
+    pub(crate) fn on_drained(&mut self, now: Instant) {
+        if now - self.drained >= MIN_BACKLOG_TIME {
+            self.drained_before = self.drained;
+            self.drained = now;
+        }
+        if let Some(stall) = &mut self.latest {
             stall.is_drained = true;
         }
     }
 
     /// How long a datagram that is read now may have waited.
     pub(crate) fn queue_time(&self, now: Instant) -> Duration {
-        let stall = self.0.as_ref().filter(|it| it.has_backlog(now));
+        let stall = self.latest.as_ref().filter(|it| it.has_backlog(now));
         stall.map_or(Duration::ZERO, |it| now - it.began)
+    }
+
+    /// The longest that a datagram which is read now can have waited.
+    pub(crate) fn max_queue_time(&self, now: Instant) -> Duration {
+        if now - self.drained >= MIN_BACKLOG_TIME {
+            now - self.drained
+        } else {
+            now - self.drained_before
+        }
     }
 }
 
@@ -88,14 +106,16 @@ mod tests {
         assert_eq!(waited(&stalls, 1005), 0, "a prompt turn");
         stalls.on_turn(at(2030), at(1005), at(2000));
         assert_eq!(waited(&stalls, 2030), 60, "a late timer");
-        stalls.on_drained();
+        stalls.on_drained(at(2030));
 
         stalls.on_turn(at(6000), at(3000), at(3900));
         assert_eq!(waited(&stalls, 6100), 3100);
         assert_eq!(waited(&stalls, 9000), 0, "steady load");
         stalls.on_turn(at(6500), at(6200), at(6300));
         assert_eq!(waited(&stalls, 6500), 3500, "a second stall");
-        stalls.on_drained();
+        stalls.on_drained(at(6500));
         assert_eq!((waited(&stalls, 6505), waited(&stalls, 6510)), (3505, 0));
+        let longest = [6505, 6510].map(|now| stalls.max_queue_time(at(now)).as_millis());
+        assert_eq!(longest, [4475, 10]);
     }
 }

@@ -77,7 +77,8 @@ impl Requester {
         let left = u16::try_from((query.until - now).as_millis()).ok()?;
         // Most requests are answered before their slots are missed, and need no receipt.
         let slots = query.slots.as_ref();
-        let needs_slot = slots.is_some_and(|it| is_repeated || self.open.budgets.is_scarce(it));
+        let is_scarce = slots.is_some_and(|it| self.open.budgets.is_scarce(it));
+        let needs_slot = is_scarce && query.report != Report::Events;
         (left > 0).then_some(Transmission {
             head: RequestHead {
                 ticket,
@@ -87,7 +88,7 @@ impl Requester {
             topic: &query.name,
             payload: &query.payload,
             form: query.form,
-            wants_receipt: needs_slot && query.report != Report::Events,
+            wants_receipt: needs_slot || is_repeated,
             target: record,
         })
     }

@@ -203,7 +203,7 @@ fn a_request_is_not_repeated_under_a_raised_generation() {
     let (_, ticket) = sent_requests(&mut context)[0];
     context.env.generation = later_generation();
     let request = requester.request(at(0), &context.env, &context.members.table, ticket);
-    assert_eq!(request, None);
+    assert!(request.is_none());
     assert_eq!(wake(&mut requester, &mut context), []);
     assert_eq!(events(&mut context), ["1 done 0 [1]"]);
 }

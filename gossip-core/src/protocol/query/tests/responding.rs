@@ -304,10 +304,11 @@ fn a_large_request_is_emitted_once_with_its_last_part() {
 #[test]
 fn unfinished_uploads_keep_a_third_of_the_limit_until_they_are_refused() {
     let mut server = Server::new();
+    server.responder.topics.claim(&key("who"));
     let first_part = |number| part(number, 1 << 20, 0, "x");
     let admitted = (0..100).filter(|it| server.ask(first_part(*it)) == Handled::Ignored);
     assert_eq!(admitted.count(), 22);
-    assert!(server.offer(request(100)).is_some(), "small ones pass");
+    assert_eq!(server.ask(request(100)), Handled::Opened, "small ones pass");
     let of_another_member = Request {
         member: 6,
         ..first_part(101)
@@ -316,7 +317,18 @@ fn unfinished_uploads_keep_a_third_of_the_limit_until_they_are_refused() {
 
     let Context { env, effects, .. } = &mut server.context;
     let refusals = server.responder.refuse_unread(env, effects, at(1500));
-    assert_eq!(refusals.len(), 23);
+    assert_eq!(refusals.len(), 24);
     assert_eq!(server.repeat(first_part(0)), Outcome::Refused);
     assert_eq!(server.ask(first_part(102)), Handled::Ignored);
+}
+
+#[test]
+fn the_large_requests_of_a_topic_that_become_events_fit_a_subscription() {
+    let mut server = Server::new();
+    let first_part = |number| Request {
+        member: u64::from(number) + 1,
+        ..part(number, 1 << 20, 0, "x")
+    };
+    let admitted = (0..100).filter(|it| server.ask(first_part(*it)) == Handled::Ignored);
+    assert_eq!(admitted.count(), 8);
 }
