@@ -89,12 +89,17 @@ fn body_of(body: &[u8]) -> Vec<Part> {
         }
         Message::MapWant => parts.push(list("wanted", sequence::<Wanted>(rest))),
         Message::PathProbe { .. } => parts.push(head("zeros", Part::raw("zeros", rest))),
-        Message::Ask { .. } | Message::Direct(DirectHead::Data { .. }) => {
+        Message::Ask { .. }
+        | Message::Request { .. }
+        | Message::RequestPart { .. }
+        | Message::Direct(DirectHead::Data { .. }) => {
             let (name, payload) = codec::take::<&str>(rest).unwrap();
             parts.push(head("name", trace(&name)));
             parts.push(head("payload", Part::raw("the rest", payload)));
         }
-        Message::Answer { .. } => parts.push(head("payload", Part::raw("the rest", rest))),
+        Message::Answer { .. } | Message::AnswerPart { .. } => {
+            parts.push(head("payload", Part::raw("the rest", rest)));
+        }
         Message::FlowAck(_) if rest.is_empty() => {}
         Message::FlowAck(_) => parts.push(head("lateness", Part::raw("byte", rest))),
         Message::Heartbeat { .. }
@@ -102,6 +107,7 @@ fn body_of(body: &[u8]) -> Vec<Part> {
         | Message::Pong { .. }
         | Message::QueryRefusal { .. }
         | Message::QueryFailure { .. }
+        | Message::QueryProgress { .. }
         | Message::Direct(_)
         | Message::Padding
         | Message::Flow(_)

@@ -35,6 +35,7 @@ use crate::wire::message::{
     Delta, ExchangeHead, Extent, FailureCause, Hint, Item, MapSummary, Message, ModeTag, PushHead,
     Resume, Split, Summary,
 };
+use crate::wire::request::{self, GenerationTag, Progress, RequestHead, Span};
 use crate::{Config, SettingsDigest};
 
 /// The cluster of all examples.
@@ -84,6 +85,32 @@ fn encoded(value: &impl Serialize) -> Vec<u8> {
 /// A datagram from `a` with this message and payload.
 pub(super) fn from_a(message: Message, rest: &[Vec<u8>]) -> Vec<u8> {
     framed(&[encoded(&a()), encoded(&message), rest.concat()].concat())
+}
+
+/// The head of a request to `b`.
+fn request_head(ticket: Ticket) -> RequestHead {
+    RequestHead {
+        ticket,
+        left: 5000,
+        target: GenerationTag::of(b().generation),
+    }
+}
+
+/// The last three bytes of a large payload.
+const LAST_PART: Span = Span {
+    size: 4096,
+    offset: 4093,
+};
+
+/// The datagram of a flow that carries [`LAST_PART`].
+fn last_part(message: Message, topic: &[u8]) -> Vec<u8> {
+    let head = FlowHead {
+        number: 1000,
+        wants_ack: true,
+        has_more: false,
+    };
+    let rest = [encoded(&message), topic.into(), b"end".into()];
+    from_a(Message::Flow(head), &rest)
 }
 
 /// The first entries of the log of `a`, which is up and has an attribute.
@@ -366,6 +393,16 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
             ),
         ),
         (
+            "request",
+            from_a(
+                Message::Request {
+                    head: request_head(ticket),
+                    wanted: request::Wanted::AnyAnswer,
+                },
+                &[encoded(&"load"), b"1m".into()],
+            ),
+        ),
+        (
             "answer",
             from_a(Message::Answer { ticket }, &[b"0.25".into()]),
         ),
@@ -378,6 +415,49 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
         (
             "query-answer-too-large",
             failure(FailureCause::AnswerTooLarge),
+        ),
+        (
+            "query-taken",
+            from_a(
+                Message::QueryProgress {
+                    ticket,
+                    progress: Progress::Taken,
+                },
+                &[],
+            ),
+        ),
+        (
+            "request-part",
+            last_part(
+                Message::RequestPart {
+                    head: request_head(ticket),
+                    span: LAST_PART,
+                },
+                &encoded(&"load"),
+            ),
+        ),
+        (
+            "request-poll",
+            from_a(
+                Message::RequestPart {
+                    head: request_head(ticket),
+                    span: Span {
+                        offset: 0,
+                        ..LAST_PART
+                    },
+                },
+                &[encoded(&"load")],
+            ),
+        ),
+        (
+            "answer-part",
+            last_part(
+                Message::AnswerPart {
+                    ticket,
+                    span: LAST_PART,
+                },
+                &[],
+            ),
         ),
         (
             "direct-open",
@@ -593,6 +673,9 @@ pub(super) fn others() -> Vec<Part> {
     parts.push(trace(&VectorItem::Complete(from, to)));
     parts.extend([Extent::Whole, Extent::Part, Extent::Last, Extent::Truncated].map(|e| trace(&e)));
     parts.extend([ModeTag::Push, ModeTag::Pull, ModeTag::PushPull].map(|mode| trace(&mode)));
+    parts.push(trace(&request::Wanted::SmallAnswer));
+    parts.push(trace(&request::Wanted::ReceiptAndAnswer));
+    parts.push(trace(&Progress::Incomplete));
     parts.extend([Ask::Nothing, Ask::News, Ask::Delta].map(|ask| trace(&ask)));
     parts.extend(
         [

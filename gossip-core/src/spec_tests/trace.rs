@@ -193,6 +193,14 @@ fn word(name: &str) -> &str {
     }
 }
 
+/// The name of an enum in the specification, where `Wanted` is a struct of the map.
+fn enum_word(name: &str) -> &str {
+    match name {
+        "Wanted" => "WantedResponses",
+        name => word(name),
+    }
+}
+
 /// A zero-length part that explains the entry with these fields.
 fn meaning(fields: &[Part]) -> Part {
     let content = |part: &Part| part.value.as_str().map(unhex);
@@ -265,7 +273,7 @@ impl Serializer for Tracer {
         let number = varint(index.into());
         Ok(Part {
             variant: Some((index, variant)),
-            ..leaf(word(name), number, variant.into())
+            ..leaf(enum_word(name), number, variant.into())
         })
     }
 
@@ -275,7 +283,10 @@ impl Serializer for Tracer {
         value: &T,
     ) -> Result<Part, Error> {
         let part = value.serialize(self)?;
-        // The only newtype. Its bytes are not a number.
+        if name == "GenerationTag" {
+            return Ok(part);
+        }
+        // The only other newtype. Its bytes are not a number.
         assert_eq!(name, "Ticket");
         Ok(leaf("6 bytes", part.bytes.clone(), hex(&part.bytes).into()))
     }
