@@ -45,6 +45,14 @@ pub mod message {
     pub const FLOW: u8 = 16;
     /// The acknowledgement of numbered datagrams.
     pub const FLOW_ACK: u8 = 17;
+    /// A query that names the generation of its target.
+    pub const REQUEST: u8 = 20;
+    /// The state of a request that has no answer yet.
+    pub const QUERY_PROGRESS: u8 = 21;
+    /// A part of a large request.
+    pub const REQUEST_PART: u8 = 22;
+    /// A part of a large answer.
+    pub(crate) const ANSWER_PART: u8 = 23;
 }
 
 /// The kinds of items in exchanges and pushes, in the order in which the core declares them.
@@ -181,6 +189,61 @@ impl Body {
         self.0.push(message::ASK);
         self.0.extend(ticket);
         self.varint(2000).bytes(name.as_bytes())
+    }
+
+    /// Appends a request to this generation of a member, with no payload and a timeout of a minute.
+    /// `wanted` is the kind of response that it asks for, from 0 to 2.
+    #[must_use]
+    pub fn request(self, ticket: [u8; TICKET], to: Known, wanted: u8, name: &str) -> Self {
+        let head = self.byte(message::REQUEST).request_head(ticket, to);
+        head.byte(wanted).bytes(name.as_bytes())
+    }
+
+    /// Appends the header of the part at `offset` of a request of `size` bytes. The part follows.
+    #[must_use]
+    pub fn request_part(
+        self,
+        ticket: [u8; TICKET],
+        to: Known,
+        size: u32,
+        offset: u32,
+        name: &str,
+    ) -> Self {
+        let head = self.byte(message::REQUEST_PART).request_head(ticket, to);
+        head.span(size, offset).bytes(name.as_bytes())
+    }
+
+    /// Appends the header of the part at `offset` of an answer of `size` bytes. The part follows.
+    #[must_use]
+    pub fn answer_part(self, ticket: [u8; TICKET], size: u32, offset: u32) -> Self {
+        self.byte(message::ANSWER_PART)
+            .raw(&ticket)
+            .span(size, offset)
+    }
+
+    /// Appends the state of a request: 0 if it is incomplete, and 1 if it has been taken.
+    #[must_use]
+    pub fn query_progress(self, ticket: [u8; TICKET], progress: u8) -> Self {
+        self.byte(message::QUERY_PROGRESS)
+            .raw(&ticket)
+            .byte(progress)
+    }
+
+    /// Appends the header of a flow's datagram that asks for an acknowledgement.
+    #[must_use]
+    pub fn flow(self, number: u32) -> Self {
+        let head = self.byte(message::FLOW).raw(&number.to_le_bytes());
+        head.byte(1).byte(0)
+    }
+
+    fn request_head(self, ticket: [u8; TICKET], to: Known) -> Self {
+        let [a, b, c, d, ..] = to.generation.to_le_bytes();
+        let left_ms = 60_000_u16.to_le_bytes();
+        self.raw(&ticket).raw(&left_ms).raw(&[a, b, c, d])
+    }
+
+    fn span(self, size: u32, offset: u32) -> Self {
+        self.raw(&size.to_le_bytes()).raw(&offset.to_le_bytes())
     }
 
     /// Appends the header of an answer. The payload follows.
@@ -495,6 +558,13 @@ impl Body {
     #[must_use]
     pub fn byte(mut self, byte: u8) -> Self {
         self.0.push(byte);
+        self
+    }
+
+    /// Appends bytes without a length.
+    #[must_use]
+    pub fn raw(mut self, bytes: &[u8]) -> Self {
+        self.0.extend_from_slice(bytes);
         self
     }
 

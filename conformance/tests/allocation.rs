@@ -10,7 +10,10 @@ use core::time::Duration;
 
 use cap::Cap;
 use conformance::forge::{self, Body, Known};
-use conformance::testkit::{FORGER, FORGER_ADDRESS, Loopback, MILLI, MINUTE, SECOND, stamp};
+use conformance::testkit::{
+    FORGER, FORGER_ADDRESS, Loopback, MILLI, MINUTE, SECOND, address, stamp,
+};
+use gossip_core::hosting::HostedRequests;
 use gossip_core::{Command, Config, Identity, Instant, Key, Node, UnixTime, Value};
 use libtest_mimic::{Arguments, Failed, Trial};
 
@@ -26,7 +29,7 @@ const ROUNDS: usize = 8;
 fn main() {
     let mut arguments = Arguments::from_args();
     arguments.test_threads = Some(1);
-    let tests: [(&str, fn()); 9] = [
+    let tests: [(&str, fn()); 12] = [
         ("in_steady_state_nothing_is_allocated", || steady(|_| {})),
         (
             "in_steady_state_nothing_is_allocated_for_encryption",
@@ -48,6 +51,18 @@ fn main() {
         (
             "out_of_order_batches_retain_half_a_megabyte_until_they_expire",
             early_flood,
+        ),
+        (
+            "a_member_that_never_finishes_its_uploads_stays_within_its_share",
+            || unfinished_uploads(1, 1, Consumer::Server, 22 << 20),
+        ),
+        (
+            "unfinished_uploads_of_many_members_and_topics_stay_within_the_limit",
+            || unfinished_uploads(7, 50, Consumer::Server, UPLOAD_BYTES),
+        ),
+        (
+            "unfinished_uploads_for_events_stay_within_a_quarter_of_the_limit",
+            || unfinished_uploads(7, 50, Consumer::Events, UPLOAD_BYTES / 4),
         ),
         ("a_reply_allocates_no_more_than_it_can_send", answers),
         (
@@ -572,6 +587,77 @@ fn early_flood() {
         println!("early runs of {length}: at most {max} bytes held, {left} in the end");
         // The limit of 512 KB, plus the spare capacity of a table that has just grown.
         assert!((400_000..600_000).contains(&max), "{max} bytes held");
+        assert!(left < QUEUES, "{left} bytes held in the end");
+    }
+}
+
+/// The limit on the payloads of unread large requests (rule Q7).
+const UPLOAD_BYTES: usize = 64 << 20;
+
+/// The further memory of each open upload: its record, and its list of received ranges (rule Q11).
+const UPLOAD_OVERHEAD_BYTES: usize = 17 << 10;
+
+/// The memory of the record of each refused request (rule Q4a), in a table that has just grown.
+const REFUSAL_BYTES: usize = 200;
+
+/// What reads the requests of a topic.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Consumer {
+    Server,
+    Events,
+}
+
+/// Members begin far more uploads than fit, scatter single bytes over them, and finish none.
+fn unfinished_uploads(members: usize, topics: usize, consumer: Consumer, limit: usize) {
+    const UPLOADS: usize = 600;
+    for size in [1 << 20, 200_000] {
+        let mut cluster = Loopback::new(members + 1);
+        for number in 0..=members {
+            cluster.start(number, &format!("n{number}"), |_| {});
+        }
+        cluster.pass(10 * SECOND);
+        if consumer == Consumer::Server {
+            for topic in 0..topics {
+                let topic = Key::new(&topic.to_string()).unwrap();
+                cluster.give(0, |node, _| node.claim_requests(&topic));
+            }
+        }
+        let to = Known::of(cluster.node(0), 0);
+        let refused = |cluster: &Loopback| cluster.node(0).metrics().questions_refused;
+        let before = ALLOCATOR.allocated();
+        let mut admitted = 0;
+        for upload in 0..UPLOADS {
+            let sender = 1 + upload % members;
+            let from = Known::of(cluster.node(sender), 0);
+            let [low, high] = u16::try_from(upload).unwrap().to_le_bytes();
+            let ticket = [0, 0x80, low, high, 0, 0];
+            let topic = (upload % topics).to_string();
+            let refused_before = refused(&cluster);
+            // The first few have more gaps than a node tracks.
+            let parts = if upload < 4 { 3000 } else { 2 };
+            for number in 0..parts {
+                let head = Body::from(from.origin, from.generation).flow(number);
+                let part = head.request_part(ticket, to, size, 2 * number, &topic);
+                let datagram = cluster.framed(&part.byte(7));
+                cluster.deliver(0, address(sender), &datagram);
+                cluster.settle();
+            }
+            admitted += usize::from(refused(&cluster) == refused_before);
+        }
+        let held = ALLOCATOR.allocated() - before;
+        let records = admitted * UPLOAD_OVERHEAD_BYTES + UPLOADS * REFUSAL_BYTES;
+        println!("{admitted} uploads of {size}: {held} bytes held of {limit} + {records}");
+        assert!(held > limit / 2, "only {held} bytes held");
+        assert!(held <= limit + records, "{held} bytes held");
+
+        cluster.pass(11 * SECOND);
+        let left = ALLOCATOR.allocated().saturating_sub(before);
+        assert!(
+            left <= UPLOADS * REFUSAL_BYTES,
+            "{left} bytes held after 11 s"
+        );
+        cluster.pass(2 * MINUTE);
+        let left = ALLOCATOR.allocated().saturating_sub(before);
         assert!(left < QUEUES, "{left} bytes held in the end");
     }
 }

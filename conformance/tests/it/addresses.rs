@@ -3,7 +3,10 @@
 use conformance::attack::reflection::{self, Liar, Victim};
 use conformance::forge::{self, Body, Known};
 use conformance::invariant::View;
-use conformance::testkit::{Loopback, MINUTE, SECOND, address, echo, forger, stamp};
+use conformance::testkit::{
+    FORGER_ADDRESS, Loopback, MINUTE, SECOND, address, echo, forger, stamp,
+};
+use gossip_core::{Command, Event, Key, QueryId, Targets, Value};
 
 #[test]
 fn an_unknown_address_gets_no_more_bytes_than_it_sends_until_it_echoes_a_token() {
@@ -33,6 +36,8 @@ fn an_unknown_address_gets_no_more_bytes_than_it_sends_until_it_echoes_a_token()
     let member = Known::of(cluster.node(1), 0);
     let syn = Body::from(member.origin, member.generation);
     let syn = syn.exchange(1, cluster.node(0).table_hash());
+    let as_member = || Body::from(member.origin, member.generation);
+    let part = |body: Body| body.request_part([2; 6], receiver, 1 << 20, 0, "t");
     let forgeries = [
         ("a SYN", forger().exchange(1, 7)),
         (
@@ -72,6 +77,34 @@ fn an_unknown_address_gets_no_more_bytes_than_it_sends_until_it_echoes_a_token()
             "a member's query from another address",
             Body::from(member.origin, member.generation).ask([1; 6], "who"),
         ),
+        ("a request", forger().request([1; 6], receiver, 2, "t")),
+        (
+            "a member's request from another address",
+            as_member().request([1; 6], receiver, 2, "t"),
+        ),
+        (
+            "a member's request for another generation",
+            as_member().request([3; 6], member, 2, "t"),
+        ),
+        ("a part of a request", part(forger().flow(1)).byte(7)),
+        (
+            "a member's part from elsewhere",
+            part(as_member().flow(1)).byte(7),
+        ),
+        ("a member's poll from elsewhere", part(as_member())),
+        (
+            "a part of an answer to an unknown query",
+            forger().flow(1).answer_part([1; 6], 1 << 20, 0).byte(7),
+        ),
+        (
+            "a member's part of an answer from elsewhere",
+            as_member().flow(1).answer_part([1; 6], 1 << 20, 0).byte(7),
+        ),
+        (
+            "a notice of missing parts",
+            as_member().query_progress([1; 6], 0),
+        ),
+        ("a receipt", as_member().query_progress([1; 6], 1)),
         (
             "an answer to an unknown query",
             forger().answer([1; 6]).bytes(&[7; 100]),
@@ -128,6 +161,50 @@ fn an_unknown_address_gets_no_more_bytes_than_it_sends_until_it_echoes_a_token()
         }
     }
     assert!(cluster.node(0).metrics().challenges >= 100);
+}
+
+/// The forger has seen the request, so it knows the ticket.
+#[test]
+fn a_large_request_or_answer_is_not_redirected_to_an_unvalidated_address() {
+    let mut cluster = Loopback::formed(2, |_| {});
+    let [own, member] = [0, 1].map(|number| Known::of(cluster.node(number), 0));
+    let as_member = || Body::from(member.origin, member.generation);
+    let large = Value::new(vec![7; 100_000]).unwrap();
+    let query = Command::Query {
+        id: QueryId(1),
+        targets: Targets::Members(vec![cluster.node(1).id()]),
+        name: Key::new("t").unwrap(),
+        payload: large.clone(),
+        timeout: MINUTE,
+    };
+    cluster.command(0, query);
+    cluster.heard.clear();
+    cluster.pass(1 * SECOND);
+    // The ticket follows the header of the flow and the kind of the part.
+    let mut datagrams = cluster.heard.iter().map(|it| &it.bytes);
+    let part = datagrams.find(|it| forge::kind(it) == Some(forge::message::FLOW));
+    let ticket = forge::body(part.unwrap())[forge::SENDER + 8..][..6].try_into();
+    let incomplete = as_member().query_progress(ticket.unwrap(), 0);
+
+    let request = as_member().request([1; 6], own, 1, "t");
+    let datagram = cluster.framed(&request);
+    cluster.deliver(0, address(1), &datagram);
+    let event = cluster.give(0, |node, _| node.poll_event()).flatten();
+    let Some(Event::Query { token, .. }) = event else {
+        panic!("{event:?}");
+    };
+    let payload = large;
+    cluster.command(0, Command::Answer { token, payload });
+
+    for forgery in [request, incomplete] {
+        cluster.heard.clear();
+        cluster.forge_unproven(&forgery);
+        cluster.pass(1 * SECOND);
+        let heard = cluster.heard.iter();
+        let reflected = heard.filter(|it| it.to == FORGER_ADDRESS.into());
+        let reflected: usize = reflected.map(|it| it.bytes.len()).sum();
+        assert!(reflected <= cluster.framed(&forgery).len(), "{reflected}");
+    }
 }
 
 #[test]

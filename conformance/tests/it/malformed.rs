@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use conformance::forge::{self, Body, Known, item, message};
 use conformance::invariant::View;
 use conformance::testkit::{FORGER, Loopback, SECOND, address, forger, stamp};
-use gossip_core::{Command, Dissection, Dissemination, Key, MessageId, Node, Status, Value};
+use gossip_core::{
+    Command, Dissection, Dissemination, Event, Key, MessageId, Node, QueryId, Status, Targets,
+    Value,
+};
 
 /// Returns a cluster with a shared map, and one real datagram of each kind and length. Some come
 /// from a second cluster without pushes, which adds map requests and deltas. Lengths are bucketed
@@ -27,6 +30,17 @@ fn sample_datagrams(number: usize, grain: usize) -> (Loopback, Vec<Vec<u8>>) {
             0,
             Command::send_acked(MessageId(1), to, topic, Value::default(), SECOND),
         );
+        // Nothing answers these, so the large one is also polled.
+        for (id, size) in [(1, 10), (2, 1500)] {
+            let query = Command::Query {
+                id: QueryId(id),
+                targets: Targets::Members(vec![to]),
+                name: Key::new("t").unwrap(),
+                payload: Value::new(vec![7; size]).unwrap(),
+                timeout: SECOND,
+            };
+            cluster.command(0, query);
+        }
         cluster.put(0, "large", "v".repeat(1500));
         cluster.pass(3 * SECOND);
         cluster
@@ -54,6 +68,9 @@ fn sample_datagrams(number: usize, grain: usize) -> (Loopback, Vec<Vec<u8>>) {
         message::DIRECT,
         message::FLOW,
         message::FLOW_ACK,
+        message::REQUEST,
+        message::QUERY_PROGRESS,
+        message::REQUEST_PART,
     ];
     assert_eq!(seen, BTreeSet::from(expected));
     (cluster, kinds)
@@ -213,6 +230,84 @@ fn forged_lengths_senders_and_regions_are_malformed_or_harmless() {
     cluster.forge(&Body::from(u64::MAX, u64::MAX).exchange(255, 7));
     cluster.pass(10 * SECOND);
     assert!(cluster.is_converged());
+}
+
+#[test]
+fn requests_and_parts_beyond_their_limits_are_malformed() {
+    const MAX: u32 = 1 << 20;
+    let mut cluster = Loopback::formed(2, |_| {});
+    let [to, member] = [0, 1].map(|number| Known::of(cluster.node(number), 0));
+    let from = || Body::from(member.origin, member.generation);
+    let request = |size, offset| from().flow(1).request_part([1; 6], to, size, offset, "t");
+    let answer = |size, offset| from().flow(1).answer_part([1; 6], size, offset);
+    let mut bad = vec![
+        from().request([1; 6], to, 3, "t"),
+        from().request([1; 6], to, 0, ""),
+        from().request([1; 6], to, 0, "t").raw(&[7; 1025]),
+        from().flow(1).request([1; 6], to, 0, "t"),
+        from().query_progress([1; 6], 2),
+        from().query_progress([1; 6], 1).byte(0),
+        from().flow(1).query_progress([1; 6], 1),
+        from().request_part([1; 6], to, MAX, 0, ""),
+        from().request_part([1; 6], to, MAX, 0, &"t".repeat(65)),
+        request(0, 0),
+        answer(MAX, 0),
+    ];
+    for (size, offset) in [
+        (0, 0),
+        (MAX + 1, 0),
+        (u32::MAX, 0),
+        (MAX, MAX),
+        (MAX, u32::MAX),
+    ] {
+        bad.extend([request(size, offset).byte(7), answer(size, offset).byte(7)]);
+    }
+    let good = [
+        from().request([1; 6], to, 2, "t").raw(&[7; 1024]),
+        from().query_progress([1; 6], 1),
+        request(MAX, MAX - 1).byte(7),
+        answer(MAX, MAX - 1).byte(7),
+    ];
+    for (bodies, expected) in [(&bad[..], 1), (&good[..], 0)] {
+        for body in bodies {
+            let before = cluster.node(0).metrics().dropped.malformed;
+            let datagram = cluster.framed(body);
+            cluster.deliver(0, address(1), &datagram);
+            let malformed = cluster.node(0).metrics().dropped.malformed - before;
+            assert_eq!(malformed, expected, "{body:?}");
+        }
+    }
+}
+
+#[test]
+fn parts_that_contradict_a_request_do_not_change_it() {
+    let mut cluster = Loopback::formed(2, |_| {});
+    let [to, member] = [0, 1].map(|number| Known::of(cluster.node(number), 0));
+    let from = || Body::from(member.origin, member.generation);
+    let part = |size, offset, topic, byte| {
+        let head = from().request_part([1; 6], to, size, offset, topic);
+        head.raw(&[byte; 1000])
+    };
+    let bodies = [
+        part(2000, 0, "t", 1),
+        part(3000, 1000, "t", 9),
+        part(2000, 1000, "other", 9),
+        from().request([1; 6], to, 0, "t"),
+        part(2000, 1000, "t", 1),
+        part(2000, 0, "t", 9),
+        part(2000, 1000, "t", 9),
+    ];
+    cluster.events.clear();
+    for body in &bodies {
+        let datagram = cluster.framed(body);
+        cluster.deliver(0, address(1), &datagram);
+    }
+    cluster.settle();
+    let requests = cluster.events.iter().filter_map(|event| match event {
+        Event::Query { name, payload, .. } => Some((name.as_str(), payload.as_bytes())),
+        _ => None,
+    });
+    assert_eq!(requests.collect::<Vec<_>>(), [("t", &[1; 2000][..])]);
 }
 
 #[test]
