@@ -178,7 +178,7 @@ impl Calls<'_> {
     }
 
     pub(super) fn abandon_send_acked(&self, to: NodeId, topic: &str, payload: &str) {
-        let timeout = Duration::MAX;
+        let timeout = Duration::from_mins(1);
         let _ = block_on(
             Duration::ZERO,
             self.0.send_acked(to, topic, payload, timeout),

@@ -10,6 +10,9 @@ use crate::suite::{Adapter, NoEvent};
 /// Longer than any case may take, so a wait that reaches it fails the case.
 pub(super) const FOREVER: Duration = Duration::from_hours(1);
 
+/// The longest timeout of a query or an acknowledged message.
+pub(super) const MAX_TIMEOUT: Duration = Duration::from_mins(1);
+
 pub(super) fn unsupported<A: Adapter>(adapter: &A) -> Option<&'static str> {
     (adapter.calls().is_none()).then_some(NO_CALLS)
 }
