@@ -14,6 +14,8 @@ use crate::sim::{Disk, Durability, Seeds};
 /// The wall clock at the start of a run.
 const START_UNIX_MS: u64 = 1_800_000_000_000;
 
+const REJECTED: &str = "a healthy cluster rejected an operation";
+
 /// One incarnation of a node.
 #[derive(Debug)]
 pub(super) struct Process {
@@ -120,10 +122,18 @@ impl Cluster {
             return true;
         };
         if self.healthy_since_ms.is_some() {
-            let what = "a healthy cluster rejected an operation";
-            self.report(what, format_args!("{host:?}: {error}"));
+            self.report(REJECTED, format_args!("{host:?}: {error}"));
         }
         false
+    }
+
+    /// Whether the host's node is ready for an operation, as it must be in a healthy cluster.
+    pub(super) fn admits(&mut self, host: Host) -> bool {
+        let is_ready = self.is_ready(host);
+        if !is_ready && self.healthy_since_ms.is_some() {
+            self.report(REJECTED, format_args!("{host:?} is not ready"));
+        }
+        is_ready
     }
 
     fn command_if_ready(&mut self, host: Host, command: Command) -> Result<(), CommandError> {

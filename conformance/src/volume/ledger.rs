@@ -14,7 +14,7 @@ use crate::num::count;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long an operation is remembered. Its last duplicate arrives 18 s after its start.
-const RETENTION_MS: u64 = 30_000;
+pub(super) const RETENTION_MS: u64 = 30_000;
 
 /// The number of operations after which the busiest link changes its direction.
 const OPERATIONS_PER_DIRECTION: u64 = 100_000;

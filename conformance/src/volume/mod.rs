@@ -7,12 +7,14 @@
 //!
 //! The network always loses, duplicates and reorders datagrams. A run repeats these steps:
 //!
-//! 1. The cluster is healthy, and no operation may fail.
+//! 1. The cluster is healthy, and no operation may fail, except on a topic that is overloaded.
 //! 2. The operations pause until all have ended and the replicas hold the expected values.
 //! 3. They resume, and a node crashes, is replaced or is partitioned, or one link is cut.
 //! 4. The fault ends, and the cluster must recover.
 
 mod broadcasts;
+mod call_log;
+mod calls;
 mod checker;
 mod cluster;
 mod driver;
@@ -40,6 +42,8 @@ pub use outcome::{Outcome, Violation};
 pub enum Workload {
     /// Queries to one member.
     Requests,
+    /// Requests as a handle makes them: of every size, nested, and under overload.
+    Calls,
     /// Acknowledged messages.
     Messages,
     /// Broadcasts.
@@ -52,8 +56,9 @@ pub enum Workload {
 
 impl Workload {
     /// All workloads.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Requests,
+        Self::Calls,
         Self::Messages,
         Self::Broadcasts,
         Self::Puts,
@@ -65,6 +70,7 @@ impl Workload {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Requests => "requests",
+            Self::Calls => "calls",
             Self::Messages => "messages",
             Self::Broadcasts => "broadcasts",
             Self::Puts => "puts",
@@ -107,6 +113,7 @@ impl Soak {
     pub fn run(&self) -> Outcome {
         match self.workload {
             Workload::Requests => Driver::run(self, requests::Requests::new()),
+            Workload::Calls => Driver::run(self, calls::Calls::new()),
             Workload::Messages => Driver::run(self, messages::Messages::new()),
             Workload::Broadcasts => Driver::run(self, broadcasts::Broadcasts::new()),
             Workload::Puts => Driver::run(self, puts::Puts::new()),

@@ -1,7 +1,9 @@
 //! Payloads that name their operation, so that a checker can verify them without storing them.
 
-use gossip_core::{Key, Value};
+use gossip_core::{Key, MAX_MAP_VALUE, Value};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::num::{count, position};
 
 /// The length of the operation's number, with which a payload starts.
 const NUMBER_BYTES: usize = 8;
@@ -57,28 +59,48 @@ impl Payload {
         }
     }
 
+    /// A payload of any size up to the limit. One in 64 needs up to four datagrams, one in 1,024 has
+    /// up to 64 KiB, and one in 16,384 up to 1 MiB.
+    pub(super) fn sized(number: u64, purpose: Purpose) -> Self {
+        let mut payload = Self::small(number, purpose);
+        let [_, a, b, c, d, e, f, g] = payload.pattern;
+        let drawn = position(u32::from_le_bytes([d, e, f, g]));
+        payload.length = match u16::from_le_bytes([a, b]) {
+            0 => MAX_MAP_VALUE - usize::from(c % 2),
+            1..4 => MAX_MAP_VALUE - drawn % (MAX_MAP_VALUE - NUMBER_BYTES),
+            4..68 => NUMBER_BYTES + drawn % (64 << 10),
+            68..1092 => 1000 + drawn % 4096,
+            _ => payload.length,
+        };
+        payload
+    }
+
     /// The same with 1,000 bytes.
     pub(super) const fn enlarged(mut self) -> Self {
         self.length = 1000;
         self
     }
 
-    pub(super) fn to_value(self) -> Value {
-        let mut bytes = self
-            .pattern
-            .repeat(self.length.div_ceil(self.pattern.len()));
-        bytes.truncate(self.length);
-        if let Some(start) = bytes.first_chunk_mut() {
-            *start = self.number.to_le_bytes();
+    /// The eight bytes at `index`. All differ, so that a part in the wrong place does not match.
+    fn word(self, index: usize) -> [u8; NUMBER_BYTES] {
+        if index == 0 {
+            return self.number.to_le_bytes();
         }
-        Value::new(bytes).expect("1,000 bytes fit a value")
+        let offset = count(index).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        (u64::from_le_bytes(self.pattern) ^ offset).to_le_bytes()
+    }
+
+    pub(super) fn to_value(self) -> Value {
+        let words = 0..self.length.div_ceil(NUMBER_BYTES);
+        let words: Vec<_> = words.map(|index| self.word(index)).collect();
+        let mut bytes = words.into_flattened();
+        bytes.truncate(self.length);
+        Value::new(bytes).expect("no payload exceeds the limit")
     }
 
     pub(super) fn matches(self, bytes: &[u8]) -> bool {
-        let mut pattern = bytes.chunks(NUMBER_BYTES).skip(1);
-        bytes.len() == self.length
-            && number_of(bytes) == Some(self.number)
-            && pattern.all(|chunk| self.pattern.starts_with(chunk))
+        let mut words = bytes.chunks(NUMBER_BYTES).enumerate();
+        bytes.len() == self.length && words.all(|(index, it)| self.word(index).starts_with(it))
     }
 }
 
@@ -126,5 +148,21 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_payload_with_swapped_parts_does_not_match() {
+        let payload = Payload::small(1, Purpose::Answer).enlarged();
+        let mut bytes = payload.to_value().as_bytes().to_vec();
+        bytes[200..600].rotate_left(200);
+        assert!(!payload.matches(&bytes));
+    }
+
+    #[test]
+    fn sizes_lie_on_both_sides_of_a_datagram_and_reach_the_limit() {
+        let sizes = (0..500_000).map(|number| Payload::sized(number, Purpose::Payload).length);
+        let sizes: std::collections::BTreeSet<usize> = sizes.collect();
+        assert!(sizes.contains(&1024) && sizes.contains(&1025));
+        assert_eq!(sizes.last(), Some(&MAX_MAP_VALUE));
     }
 }

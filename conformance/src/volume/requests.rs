@@ -1,7 +1,7 @@
 //! Queries to one member.
 //!
 //! - An answer is that of its own request.
-//! - A process serves a request at most once.
+//! - A request is served at most once, by all processes of its target together.
 //! - A request is never both served and refused, in either order.
 //! - A request ends exactly once, and with an answer if the cluster is healthy.
 
@@ -11,11 +11,11 @@ use gossip_core::{AnswerToken, Command, Event, Key, NodeId, QueryId, Targets, Va
 
 use super::checker::Checker;
 use super::cluster::Cluster;
-use super::host::{Host, PerHost};
+use super::host::Host;
 use super::ledger::{Ledger, TIMEOUT, route};
-use super::payload::{Payload, Purpose, derive, number_of, topic, verified_number};
+use super::payload::{Payload, Purpose, derive, number_of, topic};
 
-/// The number of consecutive requests whose answers are all small or all large.
+/// The number of consecutive requests whose sizes are drawn in the same way.
 const REQUESTS_PER_BLOCK: u64 = 20_000;
 
 /// The time that a slow handler takes. It exceeds the first retransmission timeout.
@@ -28,8 +28,7 @@ const SERVED_AND_REFUSED: &str = "a request was both served and refused";
 
 #[derive(Debug, Default)]
 struct Request {
-    /// The last process that served it, as a count of its host's starts.
-    served_by: Option<u32>,
+    is_served: bool,
     is_answered: bool,
     is_refused: bool,
 }
@@ -46,7 +45,6 @@ struct SlowAnswer {
 pub(super) struct Requests {
     topic: Key,
     ledger: Ledger<Request>,
-    starts: PerHost<u32>,
     slow_answers: VecDeque<SlowAnswer>,
     served: u64,
     answered: u64,
@@ -54,10 +52,19 @@ pub(super) struct Requests {
     unanswered: u64,
 }
 
-/// The answer to a request. Every fourth block has answers of 1,000 bytes.
+/// The payload of a request. The second of every four blocks has all sizes.
+fn request(number: u64) -> Payload {
+    match number / REQUESTS_PER_BLOCK % 4 {
+        1 => Payload::sized(number, Purpose::Payload),
+        _ => Payload::mixed(number),
+    }
+}
+
+/// The answer to a request. The second of every four blocks has all sizes, and the last 1,000 bytes.
 fn answer_to(number: u64) -> Payload {
     let answer = Payload::small(number, Purpose::Answer);
     match number / REQUESTS_PER_BLOCK % 4 {
+        1 => Payload::sized(number, Purpose::Answer),
         3 => answer.enlarged(),
         _ => answer,
     }
@@ -75,7 +82,6 @@ impl Requests {
         Self {
             topic: topic(),
             ledger: Ledger::default(),
-            starts: PerHost::default(),
             slow_answers: VecDeque::new(),
             served: 0,
             answered: 0,
@@ -92,22 +98,22 @@ impl Requests {
         token: AnswerToken,
         payload: &Value,
     ) {
-        let number = verified_number(payload.as_bytes());
+        let bytes = payload.as_bytes();
+        let number = number_of(bytes).filter(|number| request(*number).matches(bytes));
         let entry = self.ledger.arrived(cluster, host, from, number);
         let (Some(number), Some(entry)) = (number, entry) else {
             return;
         };
         self.served += 1;
-        let process = Some(self.starts[host]);
-        if entry.state.served_by == process {
-            let what = "a process served a request twice";
+        if entry.state.is_served {
+            let what = "a host served a request twice";
             cluster.report(what, format_args!("request {number}"));
         }
         if entry.state.is_refused {
             let details = format_args!("request {number} was served after its refusal");
             cluster.report(SERVED_AND_REFUSED, details);
         }
-        entry.state.served_by = process;
+        entry.state.is_served = true;
         if derive(number, Purpose::Delay).is_multiple_of(SLOW_ANSWER_PERIOD) {
             self.slow_answers.push_back(SlowAnswer {
                 due_ms: cluster.now_ms + SLOW_ANSWER_MS,
@@ -150,7 +156,7 @@ impl Requests {
         };
         self.refused += 1;
         entry.state.is_refused = true;
-        if entry.state.served_by.is_some() {
+        if entry.state.is_served {
             let details = format_args!("request {number} was refused after it was served");
             cluster.report(SERVED_AND_REFUSED, details);
         }
@@ -195,7 +201,7 @@ impl Checker for Requests {
             id: QueryId(number),
             targets: Targets::Members(vec![cluster.id(to)]),
             name: self.topic.clone(),
-            payload: Payload::mixed(number).to_value(),
+            payload: request(number).to_value(),
             timeout: TIMEOUT,
         };
         let is_accepted = cluster.offer(from, query);
@@ -237,7 +243,6 @@ impl Checker for Requests {
     }
 
     fn on_start(&mut self, _cluster: &Cluster, host: Host) {
-        self.starts[host] += 1;
         self.slow_answers.retain(|slow| slow.host != host);
     }
 

@@ -104,6 +104,25 @@ fn wrong_results_of_requests_are_reported() {
 }
 
 #[test]
+#[ignore = "long"]
+fn calls_keep_their_guarantees_under_every_fault() {
+    let mut soak = Soak::new(Workload::Calls, 1, 160_000);
+    soak.operations_per_ms = 1;
+    let outcome = soak.run();
+    assert!(outcome.violations.is_empty(), "\n{outcome}");
+    assert!(outcome.counts.iter().all(|(_, it)| *it > 0), "\n{outcome}");
+}
+
+#[test]
+#[ignore = "long"]
+fn a_burst_of_nested_calls_succeeds_at_the_full_rate_with_keys() {
+    let mut soak = Soak::new(Workload::Calls, 1, 30_000);
+    soak.config.keys = vec![gossip_core::SecretKey::new([7; 32])];
+    let outcome = soak.run();
+    assert!(outcome.violations.is_empty(), "\n{outcome}");
+}
+
+#[test]
 fn wrong_results_of_messages_are_reported() {
     let message: Selector = |it| matches!(it, Event::Message { .. });
     assert_reports(Messages::new(), message, repeat, "delivered twice");
