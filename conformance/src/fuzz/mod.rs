@@ -37,7 +37,16 @@ pub(crate) struct Trio {
     now: Instant,
     /// Every datagram sent so far, up to a bound.
     recorded: Vec<Vec<u8>>,
+    /// Whether the datagrams of flows are only recorded.
+    is_losing_flows: bool,
+    /// Whether an injected datagram comes from the address of the member that it names.
+    is_spoofing: bool,
 }
+
+/// The size of a request or an answer that needs three datagrams.
+const LARGE_PAYLOAD_BYTES: usize = 3000;
+/// The last bytes of the inputs that [`Trio::calling`] runs.
+const CALLING_MARKS: core::ops::RangeInclusive<u8> = 168..=191;
 
 /// The maximum number of datagrams recorded for mutation.
 const MAX_RECORDED: usize = 256;
@@ -46,6 +55,8 @@ const MAX_RESPONSES: usize = 1024 * 16;
 /// The time for three nodes to join or to replicate a write. It is short because every input runs
 /// the setup.
 const SETTLE_TIME: Duration = Duration::from_millis(1500);
+/// The further time after which all three are up.
+const UP_TIME: Duration = Duration::from_secs(3);
 /// A small phi window, for targets that do not test failure detection. A new node computes
 /// quantiles for every sample count, which would otherwise dominate the run time.
 const FEW_SAMPLES: u8 = 8;
@@ -81,6 +92,44 @@ impl Trio {
         cluster
     }
 
+    /// Like [`Trio::formed`], but a large request and a large answer are under way. Their parts have
+    /// been recorded and lost.
+    fn calling() -> Self {
+        let mut cluster = Self::formed();
+        // Only members that are up are queried.
+        cluster.pass(UP_TIME);
+        cluster.recorded.clear();
+        cluster.is_losing_flows = true;
+        cluster.is_spoofing = true;
+        let target: Vec<_> = cluster.nodes.iter().skip(1).take(1).map(Node::id).collect();
+        for (id, size) in [(2, 0), (3, LARGE_PAYLOAD_BYTES)] {
+            let command = Command::Query {
+                id: QueryId(id),
+                targets: Targets::Members(target.clone()),
+                name: Key::new("large").expect("a valid key"),
+                payload: Value::new(vec![b'q'; size]).expect("a valid value"),
+                timeout: Duration::from_secs(8),
+            };
+            if let Some(first) = cluster.nodes.first_mut() {
+                let asked = first.handle_command(cluster.now, command);
+                asked.expect("the member receives large requests");
+            }
+            cluster.settle(0);
+        }
+        // The large request is polled meanwhile.
+        cluster.pass(Duration::from_millis(300));
+        cluster.is_losing_flows = false;
+        cluster
+    }
+
+    /// The address from which an injected datagram comes.
+    fn source_of(&self, datagram: &[u8]) -> SocketAddr {
+        let named = forge::body(datagram).first_chunk().copied();
+        let named = named.map(u64::from_le_bytes).filter(|_| self.is_spoofing);
+        let mut ids = self.nodes.iter().map(|node| node.id().as_u64());
+        address(ids.position(|id| Some(id) == named).map_or(200, narrow))
+    }
+
     /// Creates three nodes that encrypt with a key unknown to the fuzzer.
     #[cfg(feature = "encryption")]
     fn sealed() -> Self {
@@ -93,6 +142,8 @@ impl Trio {
             nodes,
             now: Instant::ORIGIN,
             recorded: Vec::new(),
+            is_losing_flows: false,
+            is_spoofing: false,
         };
         cluster.pass(SETTLE_TIME);
         let key = Key::new("role").expect("a valid key");
@@ -237,8 +288,9 @@ impl Trio {
             record_step(self.now, number, read);
             assert_eq!(read.write(), datagram, "{read}");
         }
+        let source = self.source_of(datagram);
         if let Some(node) = self.nodes.get_mut(number) {
-            node.handle_datagram(self.now, address(200), datagram);
+            node.handle_datagram(self.now, source, datagram);
             // Coordinates are decoded only when they are read.
             for member in node.members() {
                 let to_itself = node.estimate_rtt(member.id(), member.id());
@@ -264,10 +316,13 @@ impl Trio {
             };
             while let Some(event) = node.poll_event() {
                 report::record_event(time(self.now), number, &event);
-                if let Event::Query { token, .. } = event {
-                    // One of the two responders sends a long answer.
-                    let payload =
-                        Value::new(vec![b'a'; 100 * (number % 2)]).expect("a valid value");
+                if let Event::Query { token, name, .. } = event {
+                    let size = match name.as_str() {
+                        "large" => LARGE_PAYLOAD_BYTES,
+                        // One of the two responders sends a long answer.
+                        _ => 100 * (number % 2),
+                    };
+                    let payload = Value::new(vec![b'a'; size]).expect("a valid value");
                     // The query may have ended already.
                     let _ = node.handle_command(self.now, Command::Answer { token, payload });
                 }
@@ -287,7 +342,9 @@ impl Trio {
             assert!(sent <= MAX_RESPONSES, "one input caused too many datagrams");
             for (to, payload) in out {
                 let port = usize::from(to.port());
-                if let Some(node) = self.nodes.get_mut(port.wrapping_sub(1)) {
+                let is_flow = forge::kind(&payload) == Some(forge::message::FLOW);
+                let is_lost = self.is_losing_flows && is_flow;
+                if !is_lost && let Some(node) = self.nodes.get_mut(port.wrapping_sub(1)) {
                     node.handle_datagram(self.now, address(narrow(number)), &payload);
                     open.push(port.wrapping_sub(1));
                 }
@@ -322,7 +379,8 @@ fn play_decode(bytes: &[u8]) {
 /// Target `datagrams`: real datagrams, intact or corrupted, delivered to a cluster in any order.
 /// Each step takes four bytes: the datagram, the position to change, the change and the action.
 /// With one extra byte, the cluster is encrypted, so datagrams are replayed instead of forged.
-/// With two, the datagrams are compressed pushes.
+/// With two, the datagrams are compressed pushes. With three, of which the last is from 168 to 191,
+/// they belong to large requests and answers, and come from the addresses of their senders.
 ///
 /// # Panics
 /// If a node panics or violates its contract.
@@ -332,10 +390,12 @@ pub fn datagrams(script: &[u8]) {
 
 fn play_datagrams(script: &[u8]) {
     let is_sealed = cfg!(feature = "encryption") && script.len() % 4 == 1;
+    let is_marked = script.last().is_some_and(|it| CALLING_MARKS.contains(it));
     let mut cluster = match is_sealed {
         #[cfg(feature = "encryption")]
         true => Trio::sealed(),
         _ if script.len() % 4 == 2 => Trio::compressing(),
+        _ if script.len() % 4 == 3 && is_marked => Trio::calling(),
         _ => Trio::formed(),
     };
     let mut unread = script;
@@ -417,6 +477,36 @@ mod tests {
         body[37] ^= 1;
         cluster.deliver(1, &cluster.framed(&body));
         assert_eq!(cluster.nodes[1].metrics().dropped.malformed, 1);
+    }
+
+    #[test]
+    fn injected_parts_complete_a_large_request_and_a_large_answer() {
+        let mut cluster = Trio::calling();
+        let recorded = cluster.recorded.clone();
+        let texts = recorded
+            .iter()
+            .map(|it| Dissection::of(it).unwrap().to_string());
+        let text: String = texts.collect();
+        for kind in [
+            "wants",
+            "progress of",
+            "part of query",
+            "part of the answer",
+        ] {
+            assert!(text.contains(kind), "{kind}: {text}");
+        }
+        let mut events = Vec::new();
+        for datagram in &recorded {
+            let source = cluster.source_of(datagram);
+            let node = &mut cluster.nodes[usize::from(source == address(0))];
+            node.handle_datagram(cluster.now, source, datagram);
+            events.extend(core::iter::from_fn(|| node.poll_event()));
+        }
+        let large = events.iter().filter(|event| {
+            matches!(event, Event::Query { payload, .. } | Event::Answer { payload, .. }
+                if payload.len() == LARGE_PAYLOAD_BYTES)
+        });
+        assert_eq!(large.count(), 2, "{events:?}");
     }
 
     #[test]

@@ -8,7 +8,9 @@ use core::mem::discriminant;
 use core::ops::RangeInclusive;
 use core::time::Duration;
 
-use gossip_core::{Command, Config, Dissemination, Key, Mode, Policy, QueryId, Targets, Value};
+use gossip_core::{
+    Command, Config, Dissemination, Key, MAX_MAP_VALUE, Mode, Policy, QueryId, Targets, Value,
+};
 
 use super::FEW_SAMPLES;
 use crate::bytes::Bytes;
@@ -29,6 +31,9 @@ const SPANS: [u32; 8] = [0, 1, 2, 3, 5, 8, 20, 60];
 /// The kinds of episode that an input's [`Extra`] redefines.
 const EXTRA_KINDS: RangeInclusive<u8> = 208..=255;
 
+/// The sizes of requests and answers, from one datagram to the limit.
+const CALL_SIZES: [usize; 8] = [0, 500, 1024, 1025, 3000, 20_000, 100_000, MAX_MAP_VALUE];
+
 /// The additional kind of episode that an input has.
 #[derive(Clone, Copy)]
 enum Extra {
@@ -39,6 +44,8 @@ enum Extra {
     /// Large values, long keys, batches and bursts of broadcasts.
     Documents,
     MemberState,
+    /// Queries to one member, with requests and answers of any size.
+    Calls,
 }
 
 /// Target `script`: runs a small cluster through the commands and faults that the bytes encode.
@@ -96,8 +103,12 @@ fn read(bytes: &mut Bytes<'_>) -> Trial {
         Extra::Queries,
         Extra::Documents,
         Extra::MemberState,
+        Extra::Calls,
     ]);
-    let answer_len = *bytes.pick(&[0, 500]);
+    let answer_len = match extra {
+        Extra::Calls => *bytes.pick(&CALL_SIZES),
+        _ => *bytes.pick(&[0, 500]),
+    };
     let config = read_config(bytes, hosts);
     let interval = config.interval;
     let mut now = Time::START;
@@ -111,6 +122,7 @@ fn read(bytes: &mut Bytes<'_>) -> Trial {
         let what = match extra {
             Extra::Forgeries if is_extra => read_forgery(bytes, hosts),
             Extra::Queries if is_extra => read_query(bytes, hosts, episodes.len()),
+            Extra::Calls if is_extra => read_call(bytes, hosts, episodes.len()),
             Extra::Documents if is_extra => read_document(bytes, hosts, episodes.len()),
             Extra::MemberState if is_extra => {
                 let host = HostId::at(bytes.below(hosts));
@@ -288,6 +300,22 @@ fn read_query(bytes: &mut Bytes<'_>, hosts: usize, number: usize) -> What {
     What::Query(asker, command)
 }
 
+/// Reads a query to one member.
+fn read_call(bytes: &mut Bytes<'_>, hosts: usize, number: usize) -> What {
+    let kind = bytes.byte();
+    let asker = HostId::at(bytes.below(hosts));
+    let target = HostId::at(bytes.below(hosts));
+    let payload = vec![b'q'; *bytes.pick(&CALL_SIZES)];
+    let command = Command::Query {
+        id: QueryId(count(number)),
+        targets: Targets::Members(vec![target.node_id()]),
+        name: key(kind),
+        payload: Value::new(payload).expect("a valid value"),
+        timeout: Duration::from_millis(*bytes.pick(&[50, 2000, 10_000, 60_000])),
+    };
+    What::Query(asker, command)
+}
+
 fn read_fault(bytes: &mut Bytes<'_>, hosts: usize, interval: Duration, of: u8) -> Fault {
     let mut set = || -> HostSet {
         let bits = bytes.byte();
@@ -367,6 +395,27 @@ mod tests {
             })
             .collect();
         assert_eq!(kinds.len(), 4, "{kinds:?}");
+    }
+
+    #[test]
+    fn the_corpus_has_requests_and_answers_of_every_size() {
+        let text = fs::read_to_string(corpus::file("script")).expect("the corpus file is readable");
+        let inputs = corpus::parse(&text).expect("the corpus is well-formed");
+        let (mut requests, mut answers) = (BTreeSet::new(), BTreeSet::new());
+        for trial in inputs.iter().map(|input| read(&mut Bytes(&input.bytes))) {
+            for episode in &trial.episodes {
+                if let What::Query(_, Command::Query { payload, .. }) = &episode.what {
+                    requests.insert(payload.len());
+                    answers.insert(trial.answers.payload.len());
+                }
+            }
+        }
+        for size in CALL_SIZES {
+            assert!(
+                requests.contains(&size) && answers.contains(&size),
+                "{size}"
+            );
+        }
     }
 
     #[test]
