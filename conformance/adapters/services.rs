@@ -44,26 +44,28 @@ fn one_receiver_serves_the_requests_of_a_peer_and_of_its_own_node() {
                 let again = server.answer(request.token, "again");
                 assert_eq!(again, Err(CommandError::QuestionOver.into()));
             };
-            let request = client.request(server.id(), "echo", "hello", Duration::MAX);
+            let request = client.request(server.id(), "echo", "hello", Duration::from_mins(1));
             assert_eq!(future::zip(soon(request), serve).await.0.unwrap(), "hello");
         }
     });
 }
 
 #[test]
-fn an_oversized_answer_fails_its_request_at_once() {
+fn a_large_answer_arrives_and_an_oversized_one_fails_its_request_at_once() {
     block_on(async {
         let [(server, _events), (peer, _)] = pair().await;
         let mut requests = server.queries("echo").unwrap();
         for client in [&peer, &server] {
-            for size in [MAX_VALUE + 1, MAX_MAP_VALUE + 1] {
+            for size in [MAX_VALUE + 1, MAX_MAP_VALUE, MAX_MAP_VALUE + 1] {
+                let fits = size <= MAX_MAP_VALUE;
                 let serve = async {
                     let request = soon(requests.next()).await.unwrap();
-                    assert!(server.answer(request.token, vec![0; size]).is_err());
+                    assert_eq!(server.answer(request.token, vec![0; size]).is_ok(), fits);
                 };
-                let request = client.request(server.id(), "echo", "", Duration::MAX);
+                let request = client.request(server.id(), "echo", "", Duration::from_mins(1));
                 let (answer, ()) = future::zip(soon(request), serve).await;
-                assert_eq!(answer, Err(RequestError::AnswerTooLarge));
+                let expected = fits.then_some(size).ok_or(RequestError::AnswerTooLarge);
+                assert_eq!(answer.map(|it| it.len()), expected);
             }
         }
     });

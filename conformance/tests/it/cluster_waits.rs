@@ -222,7 +222,12 @@ fn invalid_arguments_do_not_wait() {
     let large = vec![0; 5000];
     assert!(node.query(Targets::All, "a", &*large, TIMEOUT).is_err());
     cluster.block_on(MILLI, async {
-        for (topic, payload) in [("", &[][..]), ("a", &large)] {
+        let message = node.send_acked(other, "a", &*large, TIMEOUT);
+        assert!(message.await.is_err());
+        for (topic, payload) in [
+            ("", &[][..]),
+            ("a", &vec![0; gossip_core::MAX_MAP_VALUE + 1]),
+        ] {
             assert!(node.call(topic, "", payload, TIMEOUT).await.is_err());
             assert!(node.request(other, topic, payload, TIMEOUT).await.is_err());
             assert!(

@@ -156,7 +156,7 @@ fn the_errors_of_a_handler_reach_its_caller() {
         let requests = cluster.handle(server).serve_json::<u32>("half").unwrap();
         let serving = requests.for_each(|request| match request.payload {
             0 => {}
-            1 => request.reply(vec![0; 5000]),
+            1 => request.reply(vec![0; gossip_core::MAX_MAP_VALUE + 1]),
             number if number % 2 == 1 => request.fail(format_args!("{number} is odd")),
             number => request.reply_json(&(number / 2)),
         });

@@ -322,7 +322,7 @@ mod tests {
     #[test]
     fn the_flags_are_those_that_0_12_0_expects() {
         let checks = if CHECKS_LOGS { CHECKS_BIT } else { 0 };
-        assert_eq!(Capability::set_of(|_| true), [0xbb, 0x10 | checks, 2]);
+        assert_eq!(Capability::set_of(|_| true), [0xbb, 0x30 | checks, 2]);
         let device = Capability::set_of(|it| it == Capability::Protocol);
         assert_eq!(device, [0x20, 0, 1]);
     }

@@ -139,11 +139,11 @@ impl Node {
         let broadcasts = self.local.broadcasts.unconfirmed();
         #[cfg(feature = "broadcast-channel")]
         let broadcasts = broadcasts.or_else(|| self.channel.unconfirmed(&self.env));
-        let departure = Departure {
-            #[cfg(feature = "queries")]
-            has_unsent_answers: departure.has_unsent_answers
-                || self.queries.responder.is_sending_answers(),
-            ..*departure
+        #[cfg(feature = "queries")]
+        let departure = &{
+            let mut current = *departure;
+            current.has_unsent_answers |= self.queries.responder.is_sending_answers();
+            current
         };
         departure.outcome(&self.env, progress(map), progress(broadcasts))
     }

@@ -546,7 +546,7 @@ fn without_events_outcomes_do_not_accumulate() {
     let _receiver = handle(&host).messages("job").unwrap();
     let (id, topic) = (gossip_core::MessageId(1), Key::new("job").unwrap());
     let to = host.read(Node::id);
-    let send = Command::send_acked(id, to, topic, Value::default(), Duration::MAX);
+    let send = Command::send_acked(id, to, topic, Value::default(), Duration::from_mins(1));
     host.command(send).unwrap();
     while let Some(event) = host.lock().node.poll_event() {
         assert!(!matches!(

@@ -228,7 +228,7 @@ fn a_message_above_the_path_mtu_fails_with_that_reason() {
     let to = nodes[1].id();
     for (id, size) in [(1, 800), (2, 700)] {
         let payload = Value::new(std::vec![0; size]).unwrap();
-        let send = Command::send_acked(MessageId(id), to, topic(), payload, Duration::MAX);
+        let send = Command::send_acked(MessageId(id), to, topic(), payload, Duration::from_mins(1));
         nodes[0].handle_command(at(FORMED), send).unwrap();
     }
     nodes[0].path_mtu.set_limit(address(2), Some(800));
@@ -335,7 +335,7 @@ fn no_session_response_is_larger_than_its_request() {
         receiver.id(),
         Key::new("t").unwrap(),
         Value::default(),
-        Duration::MAX,
+        Duration::from_mins(1),
     );
     sender.handle_command(now, empty).unwrap();
     for _request in ["open", "data"] {

@@ -73,9 +73,9 @@ pub(crate) use incoming::{Access, Reply};
 pub use requester::NoAnswer;
 pub(crate) use requester::{NewQuery, Report, Requester};
 pub(crate) use responder::Responder;
-#[cfg(feature = "unstable-hosting")]
-pub use responder::TakenRequest;
 use sizes::{SizeLimit, check_size};
+#[cfg(feature = "unstable-hosting")]
+pub use {open::refusal_margin, responder::TakenRequest};
 
 /// The query component. See the [module](self).
 #[derive(Debug)]

@@ -14,9 +14,18 @@ use crate::base::time::{Instant, part};
 use crate::protocol::trust::Source;
 use crate::wire::request::Wanted;
 
-/// An unread request is refused when a quarter of its timeout is left, or this time if that is less.
-/// The refusal must reach the requester before that stops waiting.
 const MAX_REFUSAL_MARGIN: Duration = Duration::from_secs(1);
+
+/// The time left at which a request that is still waiting is refused. The refusal must reach its
+/// requester before that gives up.
+#[must_use]
+#[cfg_attr(
+    not(feature = "unstable-hosting"),
+    allow(unreachable_pub, reason = "exported by `hosting`")
+)]
+pub fn refusal_margin(timeout: Duration) -> Duration {
+    part(timeout, 4).min(MAX_REFUSAL_MARGIN)
+}
 
 /// How far a request has come.
 #[derive(Debug)]
@@ -68,7 +77,7 @@ impl OpenRequest {
 
     /// When it is refused, unless the application has taken it.
     pub(super) fn refuse_at(&self) -> Instant {
-        let too_late = self.expiry - part(self.timeout, 4).min(MAX_REFUSAL_MARGIN);
+        let too_late = self.expiry - refusal_margin(self.timeout);
         match self.stage {
             Stage::Arriving { active, .. } => too_late.min(active + ABANDONMENT_TIME),
             Stage::Queued(_) | Stage::Emitted | Stage::Taken => too_late,

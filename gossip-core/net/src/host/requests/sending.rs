@@ -42,7 +42,7 @@ impl State {
             while self.node.has_request_slot(lane)
                 && let Some((caller, request)) = take_next(now, queue)
             {
-                let started = if request.deadline <= now {
+                let started = if request.is_too_late(now) {
                     Err(RequestError::Busy)
                 } else {
                     self.start(now, caller, request)

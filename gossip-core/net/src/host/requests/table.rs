@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use gossip_core::hosting::RequestLane;
+use gossip_core::hosting::{RequestLane, refusal_margin};
 use gossip_core::util::part;
 use gossip_core::{Instant, Key, NodeId, QueryId, Targets, Value};
 
@@ -37,6 +37,13 @@ pub(crate) struct NewRequest {
     pub(crate) payload: Value,
     pub(crate) began: Instant,
     pub(crate) deadline: Instant,
+}
+
+impl NewRequest {
+    /// Whether it has so little time left that sending it would only make its outcome unknown.
+    pub(crate) fn is_too_late(&self, now: Instant) -> bool {
+        self.deadline - now <= refusal_margin(self.deadline - self.began)
+    }
 }
 
 /// Takes the request that gets a free slot: the oldest, unless it has used a quarter of its timeout.
