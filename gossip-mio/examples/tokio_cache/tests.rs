@@ -114,6 +114,16 @@ fn a_rolling_restart_fails_no_call_and_keeps_two_copies() {
 }
 
 #[test]
+fn a_node_hands_its_documents_over_before_it_leaves() {
+    let mut test = Test::start();
+    let leaver = test.cluster.service(0);
+    test.cluster.terminate(0);
+    test.cluster.until(30 * SECOND, |_| leaver.servers() == 3);
+    let others = (1..4).map(|node| test.cluster.service(node).keys().len());
+    assert_eq!(others.sum::<usize>(), 2 * KEYS);
+}
+
+#[test]
 fn documents_survive_one_kill_after_another() {
     let mut test = Test::start();
     for node in 1..3 {
