@@ -135,7 +135,7 @@ fn a_request_without_an_answer_reports_the_reason() {
 fn requests_to_the_own_node_are_bounded_and_cancelling_frees_them() {
     block_on(async {
         let (node, _) = start("a", Vec::new()).await;
-        let _unread = node.queries("slow").unwrap();
+        let mut requests = node.queries("slow").unwrap();
         let request = || Box::pin(node.request(node.id(), "slow", "", LIMIT));
         let mut open: Vec<_> = (0..MAX_QUERIES).map(|_| request()).collect();
         for request in &mut open {
@@ -143,12 +143,11 @@ fn requests_to_the_own_node_are_bounded_and_cancelling_frees_them() {
         }
         let short = node.request(node.id(), "slow", "", Duration::from_millis(20));
         assert_eq!(short.await, Err(RequestError::Busy));
-        let mut requests = node.queries("next").unwrap();
-        let mut next = Box::pin(node.request(node.id(), "next", "", LIMIT));
+        let mut next = Box::pin(node.request(node.id(), "slow", "next", LIMIT));
         assert_eq!(future::poll_once(&mut next).await, None);
+        open.clear();
+        assert_eq!(soon(requests.next()).await.unwrap().payload, "next");
         assert!(is_idle(&mut requests).await);
-        open.pop();
-        assert!(soon(requests.next()).await.is_some());
     });
 }
 

@@ -99,7 +99,7 @@ fn nested_calls_are_normal_within_three_seconds_of_an_outage() {
     }
 }
 
-/// Starts a call of `work` on node 1 in each period, and returns how the later half has ended.
+/// Starts a call of `work` on node 1 in each period, and returns how those under steady load have ended.
 fn offer_load(cluster: &mut Simulation, calls: usize, period: Duration) -> Vec<Ended> {
     let mut callers = Callers::default();
     for _ in 0..calls {
@@ -108,7 +108,10 @@ fn offer_load(cluster: &mut Simulation, calls: usize, period: Duration) -> Vec<E
         });
         cluster.pass(period);
     }
-    callers.finish(cluster).split_off(calls / 2)
+    callers
+        .finish(cluster)
+        .drain(calls / 4..3 * calls / 4)
+        .collect()
 }
 
 /// Checks that nearly all served calls were answered in time, and that the others are safe to retry.

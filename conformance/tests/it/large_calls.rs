@@ -150,9 +150,8 @@ fn large_calls_on_a_slow_link_delay_neither_heartbeats_nor_smaller_calls() {
     }
     for call in small.finish(&mut servers.cluster) {
         let (number, took) = (call.number, call.took);
-        eprintln!("{number} {took:?}");
         assert!(
-            call.result.is_ok() && took < 2500 * MILLI,
+            call.result.is_ok() && took < 250 * MILLI,
             "{number}: {took:?}"
         );
     }

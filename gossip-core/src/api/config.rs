@@ -299,8 +299,8 @@ pub struct Config {
     /// The maximum length in bytes of a map key that this node writes. It does not limit what the
     /// node receives or deletes. Range 64 to 512. Default 512.
     pub max_key: u32,
-    /// The maximum size of a map value that this node writes. It does not limit what the node
-    /// receives. Range 1 KiB to 1 MiB. Default 1 MiB.
+    /// The maximum size of a map value, a request or an answer that this node sends. It does not limit
+    /// what the node receives. Range 1 KiB to 1 MiB. Default 1 MiB.
     pub max_value: u32,
     /// The maximum size of this node's member state in bytes: keys, values, and 48 bytes per key.
     /// The state of all members also counts towards `max_map`. Range 1 KiB to 64 MiB. Default 8

@@ -34,7 +34,8 @@ impl Handle {
     /// after the timeout.
     ///
     /// For each member and topic, [256](gossip_core::MAX_QUERIES) requests may be on their way or
-    /// unread, and about 4 MiB of those that exceed a datagram. A further one waits until its timeout. A
+    /// unread. Larger ones have their own limits: about 4 MiB of those up to 64 KiB, and as much
+    /// of the rest. A further one waits until its timeout. A
     /// request that is being served does not count, so a handler may make requests of its own.
     ///
     /// A request can fail without waiting. The async form then yields once, but a retry should still

@@ -15,6 +15,8 @@ const MIN_QUERY_BUDGET: usize = 32;
 /// The bytes of a large request that count as one slot, so that a budget is full at 4 MiB.
 const BYTES_PER_SLOT: usize = 16 << 10;
 
+const MAX_MEDIUM_REQUEST_BYTES: usize = 64 << 10;
+
 /// The limit that a query counts against. Each member has its own, so one that does not answer
 /// blocks no request to another.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,7 +27,9 @@ pub(crate) enum Budget {
     Shared,
     /// For a host's small requests, until the member's application has taken them.
     SmallRequests(NodeId, Key),
-    /// The same for large ones, which must not delay those.
+    /// The same for those that exceed a datagram, and for those above [`MAX_MEDIUM_REQUEST_BYTES`].
+    /// No request waits for a slot that a much larger one holds.
+    MediumRequests(NodeId, Key),
     LargeRequests(NodeId, Key),
 }
 
@@ -34,6 +38,8 @@ impl Budget {
     pub(crate) fn of_request(env: &Env, to: NodeId, topic: &Key, payload: &Value) -> Self {
         if fits_datagram(env, Some(topic), payload) {
             Self::SmallRequests(to, topic.clone())
+        } else if payload.len() <= MAX_MEDIUM_REQUEST_BYTES {
+            Self::MediumRequests(to, topic.clone())
         } else {
             Self::LargeRequests(to, topic.clone())
         }
@@ -66,7 +72,9 @@ impl Budgets {
 
     pub(super) fn take(&mut self, budget: Budget, payload_bytes: usize) -> Slots {
         let count = match budget {
-            Budget::LargeRequests(..) => payload_bytes.div_ceil(BYTES_PER_SLOT),
+            Budget::MediumRequests(..) | Budget::LargeRequests(..) => {
+                payload_bytes.div_ceil(BYTES_PER_SLOT)
+            }
             Budget::Member(_) | Budget::Shared | Budget::SmallRequests(..) => 1,
         };
         self.slots.add(budget.clone(), count);
