@@ -14,7 +14,7 @@ use core::time::Duration;
 
 use gossip_core::{
     Command, Compression, Config, Dissection, Event, Identity, Instant, Key, MessageId, Node,
-    QueryId, Targets, UnixTime, Value,
+    QueryId, Status, Targets, UnixTime, Value,
 };
 
 use crate::forge;
@@ -55,8 +55,8 @@ const MAX_RESPONSES: usize = 1024 * 16;
 /// The time for three nodes to join or to replicate a write. It is short because every input runs
 /// the setup.
 const SETTLE_TIME: Duration = Duration::from_millis(1500);
-/// The further time after which all three are up.
-const UP_TIME: Duration = Duration::from_secs(3);
+/// The time by which all three are up.
+const MAX_UP_TIME: Duration = Duration::from_mins(1);
 /// A small phi window, for targets that do not test failure detection. A new node computes
 /// quantiles for every sample count, which would otherwise dominate the run time.
 const FEW_SAMPLES: u8 = 8;
@@ -97,7 +97,13 @@ impl Trio {
     fn calling() -> Self {
         let mut cluster = Self::formed();
         // Only members that are up are queried.
-        cluster.pass(UP_TIME);
+        while !cluster.is_up() {
+            assert!(
+                cluster.now < Instant::from_origin(MAX_UP_TIME),
+                "the nodes come up"
+            );
+            cluster.pass(Duration::from_secs(1));
+        }
         cluster.recorded.clear();
         cluster.is_losing_flows = true;
         cluster.is_spoofing = true;
@@ -120,6 +126,12 @@ impl Trio {
         cluster.pass(Duration::from_millis(300));
         cluster.is_losing_flows = false;
         cluster
+    }
+
+    /// Whether every node sees every member as up.
+    fn is_up(&self) -> bool {
+        let mut members = self.nodes.iter().flat_map(Node::members);
+        members.all(|member| member.status() == Status::Up)
     }
 
     /// The address from which an injected datagram comes.
