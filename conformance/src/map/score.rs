@@ -9,8 +9,9 @@ use super::{Flaw, Missing, Schedule};
 pub struct Score {
     /// The number of schedules run.
     pub schedules: u64,
-    /// For each kind of failure, its count and the first schedule that showed it, shrunk.
-    pub failures: std::collections::BTreeMap<Flaw, (u64, Schedule)>,
+    /// For each kind of failure, the seeds of all schedules that showed it, and the first of those
+    /// schedules, shrunk.
+    pub failures: std::collections::BTreeMap<Flaw, (Vec<u64>, Schedule)>,
 }
 
 impl Score {
@@ -26,9 +27,9 @@ impl Score {
             tally.schedules += 1;
             if let Some(failure) = schedule.play(missing) {
                 let entry = tally.failures.entry(failure);
-                entry
-                    .or_insert_with(|| (0, schedule.shrink(missing, failure)))
-                    .0 += 1;
+                let (seeds, _) =
+                    entry.or_insert_with(|| (Vec::new(), schedule.shrink(missing, failure)));
+                seeds.push(schedule.seed);
                 if until_failure {
                     break;
                 }
@@ -40,10 +41,11 @@ impl Score {
 
 impl fmt::Display for Score {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let failed: u64 = self.failures.values().map(|(times, _)| times).sum();
+        let failed: usize = self.failures.values().map(|(seeds, _)| seeds.len()).sum();
         write!(f, "{} schedules, {failed} failed", self.schedules)?;
-        for (failure, (times, first)) in &self.failures {
-            write!(f, "\n{times} {failure}, first:\n{first}")?;
+        for (failure, (seeds, first)) in &self.failures {
+            let times = seeds.len();
+            write!(f, "\n{times} {failure}, seeds {seeds:?}, first:\n{first}")?;
             if let Some(account) = first.account() {
                 write!(f, "\n{account}")?;
             }
