@@ -24,6 +24,9 @@ pub(super) const EPOCH_MS: u64 = 1 << 32;
 /// The ticks between two epochs, which exceed twice the skew of a clock.
 const EPOCH_GAP_TICKS: u64 = 40;
 
+/// More steps than the tombstones of a schedule need, even if each step collects only one.
+const MAX_COLLECTION_STEPS: usize = 1000;
+
 type Vector = BTreeMap<Origin, u64>;
 
 /// The frontiers of a replica, including those of the logs that it has pruned.
@@ -164,7 +167,7 @@ impl Schedule<'_> {
         self.world.time = stamps.fold(self.world.time, u64::max);
         for _ in 0..2 {
             self.end_epoch()?;
-            (0..self.world.replicas.len()).for_each(|at| self.collect(at));
+            (0..self.world.replicas.len()).try_for_each(|at| self.collect_all(at))?;
         }
         let key = self.key.as_str().as_bytes();
         let mut held = self.world.replicas.iter().flat_map(|it| it.map.held());
@@ -192,14 +195,24 @@ impl Schedule<'_> {
         self.oracle.deletes.push(Change { dot, seen });
     }
 
-    /// Collects the tombstones of earlier epochs.
-    fn collect(&mut self, at: usize) {
+    /// Collects until no work is left, as a node does (rule M5b).
+    fn collect_all(&mut self, at: usize) -> Result<(), Flaw> {
+        for _ in 0..MAX_COLLECTION_STEPS {
+            if !self.collect(at) {
+                return Ok(());
+            }
+        }
+        Err(Flaw::Restless)
+    }
+
+    /// Does one step of collecting the tombstones of earlier epochs. Returns whether work is left.
+    fn collect(&mut self, at: usize) -> bool {
         let world = &mut *self.world;
         world.replicas[at].finish_work(world.time, &mut world.truth);
         let grace = world.time - self.began + EPOCH_GAP_TICKS / 2 * world.tick_ms;
         // A node collects by the time of its cluster.
         let grace = grace + world.replicas[at].clock_error;
-        world.replicas[at].collect(world.time, grace, &mut world.truth);
+        world.replicas[at].collect(world.time, grace, &mut world.truth)
     }
 
     fn step(&mut self) -> Result<(), Flaw> {
@@ -215,7 +228,9 @@ impl Schedule<'_> {
                 let start = self.world.rng.random_range(-3000..1000);
                 self.replace_counter(at, (start > 0).then_some(start));
             }
-            78..84 if self.has_deletes => self.collect(at),
+            78..84 if self.has_deletes => {
+                self.collect(at);
+            }
             58..63 => self.step_away()?,
             63..73 => {
                 let (other, world) = (self.world.pick(), &mut *self.world);

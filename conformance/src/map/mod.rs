@@ -412,7 +412,9 @@ impl Replicas {
             30..40 if self.is_crowded && self.rng.random_bool(0.5) => {
                 self.replicas[at].relieve(self.time, &mut self.truth);
             }
-            30..40 => self.replicas[at].collect(self.time, self.grace, &mut self.truth),
+            30..40 => {
+                self.replicas[at].collect(self.time, self.grace, &mut self.truth);
+            }
             40..44 => {
                 for group in &mut self.groups {
                     *group = self.rng.random_range(0..2);

@@ -122,7 +122,9 @@ impl Replicas {
                 self.write_of(at, Some(self.values), bytes);
             }
             2 => self.write_of(at, None, bytes),
-            3 => self.replicas[at].collect(self.time, self.grace, &mut self.truth),
+            3 => {
+                self.replicas[at].collect(self.time, self.grace, &mut self.truth);
+            }
             4 => self.time += u64::from(bytes.byte() % 32),
             5 => {
                 let (datagrams, reached) = (self.replicas[at].push(self.max_bytes), bytes.byte());

@@ -9,11 +9,13 @@ use crate::map::truth::Ledger;
 use crate::map::{Flaw, reclaim};
 
 impl Replica {
-    /// Collects tombstones that are `grace` milliseconds old.
-    pub(in crate::map) fn collect(&mut self, time: u64, grace: u64, truth: &mut Ledger) {
+    /// Collects tombstones that are `grace` milliseconds old. Returns whether work is left.
+    pub(in crate::map) fn collect(&mut self, time: u64, grace: u64, truth: &mut Ledger) -> bool {
+        let mut has_work = false;
         self.retire(time, truth, |map| {
-            map.collect(Duration::from_millis(grace));
+            has_work = map.collect(Duration::from_millis(grace));
         });
+        has_work
     }
 
     /// Collects as many tombstones as possible before their grace period ends.
