@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 
-use gossip_core::replica::{Map, Origin, Write};
+use gossip_core::replica::{Map, Origin};
 
 use super::history::{Effect, Expiry, History, Operation, Set};
 
@@ -105,18 +105,16 @@ impl<'a> View<'a> {
 
     /// A share that was erased after it had expired by most clocks, or after its whole TTL, stays
     /// gone, also if the node reads by a slow clock (rule M4a).
-    pub(super) fn drop_erased_shares(&mut self, map: &Map, median_clock: u64) {
+    pub(super) fn drop_erased_shares(
+        &mut self,
+        median_clock: u64,
+        is_erased: impl Fn(&Share) -> bool,
+    ) {
         for share in &mut self.shares {
-            let is_erased = |(origin, write): (Origin, Write<'_>)| {
-                let expiry = write
-                    .lifetime
-                    .map(|ttl| write.stamp.time().as_millis().saturating_add(ttl));
-                origin == share.process && write.value.is_none() && expiry == share.expiry
-            };
             let latest = self.history.iter(share.undeleted).next_back();
             let is_outlived = latest.is_some_and(|(_, it)| has_outlived_ttl(it, self.now));
             let has_ended = is_outlived || !is_ahead(share.expiry, median_clock);
-            if has_ended && map.held().any(is_erased) {
+            if has_ended && is_erased(share) {
                 share.increments = 0;
             }
         }
@@ -202,10 +200,19 @@ impl<'a> View<'a> {
     }
 
     /// The expiries that a delete ends or inherits.
-    pub(super) fn expiries_to_end(&self) -> Vec<u64> {
+    pub(super) fn expiries_to_end(&self, map: &Map) -> Vec<u64> {
         let mut ends: Vec<u64> = self.share_expiries().collect();
         if !self.shares.is_empty() {
             ends.extend(self.ended().into_iter().rev().take(MAX_INHERITED_EXPIRIES));
+        }
+        // A reset also replaces the texts that are concurrent with the counter (rule M29a).
+        let is_reset = self
+            .shares
+            .iter()
+            .any(|it| !it.is_start_value || it.expiry.is_some() || it.process != map.own());
+        if is_reset {
+            let held = self.history.held_by(map, self.contenders());
+            ends.extend(self.history.iter(held).filter_map(|(_, it)| it.expiry));
         }
         ends
     }

@@ -4,7 +4,7 @@ use gossip_core::map::Reading;
 use gossip_core::{Node, Policy};
 
 use super::history::Expiry;
-use super::oracle::{Content, View, later};
+use super::oracle::{Content, Share, View, later};
 use super::run::Run;
 use super::{Checked, fail};
 use crate::map::Flaw;
@@ -40,8 +40,27 @@ impl Run<'_> {
         let history = &self.keys[name];
         let known = history.known_to(self.cluster.node(at).map());
         let mut view = View::new(history, known, self.earliest_clock());
-        view.drop_erased_shares(self.cluster.node(at).map(), self.median_clock());
+        view.drop_erased_shares(self.median_clock(), |share| self.is_erased(at, name, share));
         view
+    }
+
+    /// Whether a replica has the tombstone of a share instead of its value. A full map collects
+    /// that tombstone early (rule M14a), and the replica then has neither.
+    fn is_erased(&self, at: usize, name: &str, share: &Share) -> bool {
+        let mut may_be_folded = false;
+        for (origin, write) in self.cluster.node(at).map().held() {
+            let stamp = write.stamp.time().as_millis();
+            let expiry = write.lifetime.map(|ttl| stamp.saturating_add(ttl));
+            if write.key != name.as_bytes() || expiry != share.expiry {
+                continue;
+            }
+            if origin == share.process {
+                return write.value.is_none();
+            }
+            let is_fold = self.cluster.world.host_of(origin.id).is_none();
+            may_be_folded |= is_fold && write.value.is_some();
+        }
+        self.has_flooded && !may_be_folded
     }
 
     /// Checks the keys whose content does not depend on the exact read clock. It submits no

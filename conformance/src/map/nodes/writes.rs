@@ -135,7 +135,7 @@ impl Run<'_> {
             effect: Effect::Nothing,
             expiry: None,
             removes: view.values() | self.own_operations(at, name),
-            ends: view.expiries_to_end(),
+            ends: view.expiries_to_end(self.cluster.node(at).map()),
         }
     }
 
