@@ -7,7 +7,7 @@ use super::change_queue::{Conflict, MapChange, ValueChange};
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy, Value};
 use crate::base::origin::{MAX_CONFLICT_VERSIONS, Origin, Version};
-use crate::model::replica::counter::marks::{Remainder, base_of};
+use crate::model::replica::counter::marks::Remainder;
 use crate::model::replica::map::Map;
 use crate::model::replica::storage::slab::WriteSlot;
 use crate::model::replica::write::{Replaces, Write};
@@ -133,25 +133,22 @@ impl Map {
     }
 
     /// Builds a key's conflict event from its newest winners and losers. `None` if the key's
-    /// writes are all by one writer, all tombstones or subtotals, or all use `Policy::Merge`.
+    /// writes are all by one writer, or all its values use `Policy::Merge`.
     fn conflict(&self, key: &Key, first: WriteSlot) -> Option<Conflict> {
-        (self.contenders(first)).find(|(_, write)| write.policy != Policy::Merge)?;
-        // A delete takes nothing from increments. Their writer may also have seen it replaced by a
-        // subtotal that this replica lacks.
+        // A delete takes nothing from a merged value. The writer of that value may also have
+        // collected the tombstone, or seen it replaced by a subtotal that this replica lacks.
         self.contenders(first)
-            .find(|(origin, write)| !self.is_dead(write) && base_of(*origin, write).is_none())?;
+            .find(|(_, write)| write.policy != Policy::Merge && !self.is_dead(write))?;
         let (one, _) = self.contenders(first).next()?;
         self.contenders(first).find(|(other, _)| *other != one)?;
         let mut standing = NewestSiblings::default();
         let mut lost = NewestSiblings::default();
         let mut winner: Option<Sibling<'_>> = None;
-        let mut has_value = false;
         let receipts = self.receipts_of(first);
         for (origin, mut write) in self.contenders(first) {
             if self.is_dead(&write) {
                 write.value = None;
             }
-            has_value |= write.value.is_some();
             let rest = match receipts.remainder(origin, &write) {
                 Remainder::After(_, rest) => Some(rest),
                 Remainder::Whole | Remainder::Nothing => None,
@@ -173,7 +170,7 @@ impl Map {
             }
         }
         winner.into_iter().for_each(|winner| standing.add(winner));
-        has_value.then(|| Conflict {
+        Some(Conflict {
             key: key.clone(),
             standing: standing.versions(),
             lost: lost.versions(),
