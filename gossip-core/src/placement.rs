@@ -241,7 +241,8 @@ impl Ring {
     /// The primary owner of a key, or `None` if the ring is empty. O(1).
     #[must_use]
     pub fn owner(&self, key: &[u8]) -> Option<NodeId> {
-        self.owners(key, 1).first().copied()
+        // Zones and datacenters constrain only the later owners.
+        Ranking::new(self, key).next().map(|owner| owner.id)
     }
 
     /// As [`Ring::owner`], for a string key.

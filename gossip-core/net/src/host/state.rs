@@ -72,7 +72,12 @@ impl RefUnwindSafe for NodeClock {}
 
 impl NodeClock {
     fn now(&self) -> Instant {
-        Instant::from_origin(self.source.now().saturating_duration_since(self.origin))
+        self.convert(self.source.now())
+    }
+
+    /// Converts a time of the clock to one of the node.
+    pub(crate) fn convert(&self, time: std::time::Instant) -> Instant {
+        Instant::from_origin(time.saturating_duration_since(self.origin))
     }
 }
 

@@ -28,6 +28,9 @@ const MAX_UNACKED_BYTES: usize = 2 << 20;
 /// between two.
 const ACKS_PER_WINDOW: u32 = 8;
 const MAX_ACK_SPACING: u32 = 16;
+/// The same for calls. Short ones keep the window small, and would otherwise draw half as many
+/// acknowledgements as they have parts.
+const CALL_ACKS_PER_WINDOW: u32 = 2;
 
 /// The time for which each datagram postpones the next probe timeout. On a short path even the
 /// smallest window exceeds the rate of a policer, so timeouts set the rate. A flow that probed at
@@ -466,7 +469,11 @@ impl Flow {
         let (number, window, has_more) =
             (self.next_number, self.window(now), self.has_unsent(lane));
         self.next_number = number.wrapping_add(1);
-        let spacing = (window.div_euclid(ACKS_PER_WINDOW)).clamp(2, MAX_ACK_SPACING);
+        let acks = match lane {
+            Lane::Call(_) => CALL_ACKS_PER_WINDOW,
+            _ => ACKS_PER_WINDOW,
+        };
+        let spacing = window.div_euclid(acks).clamp(2, MAX_ACK_SPACING);
         let wants_ack = is_probe
             || !has_more
             || !self.may_send_new()

@@ -111,12 +111,13 @@ impl<T> Stream for Server<T> {
             };
             let now = self.host.clock().now();
             let time_left = query.deadline.saturating_duration_since(now);
+            let taken_at = self.host.clock.convert(now);
             self.handlers.lock().0.on_taken(query.from, time_left);
             let reply = Reply {
                 host: self.host.clone(),
                 handlers: Arc::clone(&self.handlers),
                 from: query.from,
-                taken_at: self.host.now(),
+                taken_at,
                 token: query.token,
                 is_sent: AtomicBool::new(false),
             };

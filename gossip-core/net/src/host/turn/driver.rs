@@ -286,9 +286,13 @@ impl Drop for Driver {
 
 /// Moves the node's datagrams to `outbound` while it has space. `buffer` is scratch space.
 fn collect(now: Instant, state: &mut State, buffer: &mut [u8], outbound: &mut Datagrams) {
-    while state.is_running()
-        && !outbound.is_full()
-        && let Some(transmit) = state.node.poll_transmit(now, buffer)
+    if !state.is_running() {
+        return;
+    }
+    // Mutable access takes an atomic operation.
+    let node = &mut *state.node;
+    while !outbound.is_full()
+        && let Some(transmit) = node.poll_transmit(now, buffer)
     {
         if state.network.may_send(now, transmit.to) {
             outbound.push(state.network.outgoing(transmit.to), transmit.payload);
