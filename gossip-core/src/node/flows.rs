@@ -170,7 +170,10 @@ impl Node {
                 }
                 _ => {
                     let message = payload.body.get(SENDER_BYTES..)?;
-                    Writer::new(buffer).append(message).then_some(message.len())
+                    buffer.get_mut(..message.len()).map(|to| {
+                        to.copy_from_slice(message);
+                        message.len()
+                    })
                 }
             };
             let Some(written) = written else {

@@ -32,6 +32,10 @@ pub(crate) struct RequestHead {
 
 /// The responses that a requester accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(
+    clippy::enum_variant_names,
+    reason = "the specification has these names"
+)]
 pub(crate) enum Wanted {
     /// An answer that fits one datagram.
     SmallAnswer,

@@ -71,7 +71,8 @@ impl Ages {
 }
 
 const fn wrapping_distance(from_ms: u64, to_ms: u64) -> u64 {
-    (to_ms % TICKET_PERIOD_MS + TICKET_PERIOD_MS - from_ms % TICKET_PERIOD_MS) % TICKET_PERIOD_MS
+    let later_ms = (to_ms % TICKET_PERIOD_MS).saturating_add(TICKET_PERIOD_MS);
+    later_ms.saturating_sub(from_ms % TICKET_PERIOD_MS) % TICKET_PERIOD_MS
 }
 
 #[cfg(test)]

@@ -88,7 +88,8 @@ impl OpenRequest {
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct Open {
-    requests: BTreeMap<AnswerToken, OpenRequest>,
+    /// Boxed, because the map moves its values.
+    requests: BTreeMap<AnswerToken, Box<OpenRequest>>,
     deadlines: BTreeSet<(Instant, AnswerToken)>,
     /// The requests that may be refused, each no later than its [`OpenRequest::refuse_at`].
     reviews: BTreeSet<(Instant, AnswerToken)>,
@@ -101,11 +102,11 @@ impl Open {
     }
 
     pub(super) fn get(&self, token: AnswerToken) -> Option<&OpenRequest> {
-        self.requests.get(&token)
+        self.requests.get(&token).map(Box::as_ref)
     }
 
     pub(super) fn get_mut(&mut self, token: AnswerToken) -> Option<&mut OpenRequest> {
-        self.requests.get_mut(&token)
+        self.requests.get_mut(&token).map(Box::as_mut)
     }
 
     /// Adds a request if its shares allow it. Returns whether they do.
@@ -117,7 +118,7 @@ impl Open {
             return false;
         }
         self.deadlines.insert((request.until, token));
-        self.requests.insert(token, request);
+        self.requests.insert(token, Box::new(request));
         true
     }
 
@@ -129,7 +130,7 @@ impl Open {
         }
         self.shares
             .remove(token.asker, &request.topic, request.usage);
-        Some(request)
+        Some(*request)
     }
 
     /// Moves a request to another stage. One that is taken no longer counts as unread.

@@ -57,8 +57,8 @@ pub(crate) struct Requester {
 /// The state that exists only while queries are open.
 #[derive(Debug, Default)]
 struct Open {
-    /// By the number of each query's first request.
-    queries: BTreeMap<u64, Query>,
+    /// By the number of each query's first request. Boxed, because the map moves its values.
+    queries: BTreeMap<u64, Box<Query>>,
     numbers: BTreeMap<QueryId, u64>,
     deadlines: BTreeSet<(Instant, u64)>,
     budgets: Budgets,
@@ -274,7 +274,7 @@ impl Requester {
             targets,
             awaited,
         };
-        self.open.queries.insert(first, query);
+        self.open.queries.insert(first, Box::new(query));
         if awaited == 0 {
             self.end_query(effects, first, NoAnswer::NotUp);
         }
@@ -382,7 +382,7 @@ impl Requester {
     fn find(&self, ticket: Ticket) -> Option<(Position, &Query, &Target)> {
         let (time, number) = self.tickets.open(ticket);
         let position = self.position_of(number)?;
-        let query = self.open.queries.get(&position.query)?;
+        let query = self.open.queries.get(&position.query)?.as_ref();
         let target = query.targets.get(position.index)?;
         (query.time == time).then_some((position, query, target))
     }
@@ -658,7 +658,7 @@ impl Requester {
         }
     }
 
-    fn remove(&mut self, effects: &mut Effects, first: u64) -> Option<Query> {
+    fn remove(&mut self, effects: &mut Effects, first: u64) -> Option<Box<Query>> {
         let query = self.open.queries.remove(&first)?;
         self.open.numbers.remove(&query.id);
         self.open.deadlines.remove(&(query.until, first));
