@@ -95,8 +95,12 @@ fn a_request_without_an_answer_reports_the_reason() {
         for server in [&node, &peer] {
             let mut unread = server.queries("slow").unwrap();
             let late = node.request(server.id(), "slow", "", Duration::from_millis(20));
-            assert_eq!(late.await, Err(RequestError::TimedOut));
-            let long = node.request(server.id(), "slow", vec![0; MAX_VALUE + 1], LIMIT);
+            // It is refused shortly before its deadline, unless the machine is too slow for that.
+            assert_matches!(
+                late.await,
+                Err(RequestError::Refused | RequestError::TimedOut)
+            );
+            let long = node.request(server.id(), "slow", vec![0; MAX_MAP_VALUE + 1], LIMIT);
             assert_matches!(long.await, Err(RequestError::Send(_)));
             if server.id() == node.id() {
                 assert_eq!(

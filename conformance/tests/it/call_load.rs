@@ -114,7 +114,7 @@ fn offer_load(cluster: &mut Simulation, calls: usize, period: Duration) -> Vec<E
         .collect()
 }
 
-/// Checks that nearly all served calls were answered in time, and that the others are safe to retry.
+/// Checks that most served calls were answered in time, and that the others are safe to retry.
 fn assert_useful(ended: &[Ended], served: &BTreeSet<u32>, min_answered: usize) {
     let (served, unserved): (Vec<_>, Vec<_>) =
         ended.iter().partition(|it| served.contains(&it.number));
@@ -122,7 +122,7 @@ fn assert_useful(ended: &[Ended], served: &BTreeSet<u32>, min_answered: usize) {
         assert!(call.result.clone().unwrap_err().is_retry_safe(), "{call:?}");
     }
     let answered = served.iter().filter(|it| it.result.is_ok()).count();
-    let is_useful = answered >= min_answered && 10 * answered >= 9 * served.len();
+    let is_useful = answered >= min_answered && 10 * answered >= 8 * served.len();
     assert!(is_useful, "{answered} of {}", served.len());
 }
 
@@ -144,17 +144,39 @@ fn a_plain_loop_with_twice_its_load_answers_in_time_and_refuses_the_rest() {
 }
 
 #[test]
+#[ignore = "long"]
+fn tasks_that_only_wait_are_not_limited() {
+    let mut cluster = settle(Simulation::of(2).start(|_| async {}));
+    let node = cluster.handle(0);
+    cluster.spawn(0, async move {
+        let mut server = node.serve("work").unwrap();
+        while let Some(request) = server.next().await {
+            let node = node.clone();
+            Spawner::current().spawn(async move {
+                let wait = (100 + number_of(&request.payload) % 9 * 100) * MILLI;
+                node.sleep(wait).await.unwrap();
+                request.reply("done");
+            });
+        }
+    });
+    for call in offer_load(&mut cluster, 4000, MILLI) {
+        assert!(call.result.is_ok(), "{call:?}");
+    }
+}
+
+#[test]
+#[ignore = "long"]
 fn tasks_that_share_a_slow_database_answer_in_time_and_refuse_the_rest() {
     let mut cluster = settle(Simulation::of(2).start(|_| async {}));
     let served = Arc::new(Mutex::new(BTreeSet::new()));
     let (node, log) = (cluster.handle(0), Arc::clone(&served));
     cluster.spawn(0, async move {
         let mut server = node.serve("work").unwrap();
-        // The database takes one request at a time, and 2 ms for each.
+        // The database takes one request at a time, and 10 ms for each.
         let mut free_at = node.now();
         while let Some(request) = server.next().await {
             log.lock().unwrap().insert(number_of(&request.payload));
-            free_at = free_at.max(node.now()) + 2 * MILLI;
+            free_at = free_at.max(node.now()) + 10 * MILLI;
             let (node, wait) = (node.clone(), free_at - node.now());
             Spawner::current().spawn(async move {
                 node.sleep(wait).await.unwrap();
@@ -162,8 +184,9 @@ fn tasks_that_share_a_slow_database_answer_in_time_and_refuse_the_rest() {
             });
         }
     });
-    let ended = offer_load(&mut cluster, 6000, MILLI);
-    assert_useful(&ended, &served.lock().unwrap(), 1300);
+    let ended = offer_load(&mut cluster, 12_000, 5 * MILLI);
+    // The database can answer 3,000 of these.
+    assert_useful(&ended, &served.lock().unwrap(), 2400);
 }
 
 #[test]

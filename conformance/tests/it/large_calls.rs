@@ -248,14 +248,19 @@ fn a_handler_does_not_run_ahead_of_the_delivery_of_its_answers() {
 
 #[test]
 #[ignore = "long"]
-fn more_callers_than_flows_all_get_their_answers() {
-    let mut servers = Servers::start(Simulation::of(41), 10_000);
+fn fifty_members_send_and_receive_large_payloads_at_once() {
+    let delay = Delay::uniform(20 * MILLI, 22 * MILLI);
+    let mut servers = Servers::start(Simulation::of(50).delay(delay), 0);
     let mut callers = Callers::default();
-    for from in 1..41 {
-        servers.request(&mut callers, (from, "get"), 4, SECOND);
+    for size in [vec![100_000], vec![5000; 20]].concat() {
+        for from in 1..50 {
+            servers.request(&mut callers, (from, "echo"), size, 5 * SECOND);
+        }
+        servers.cluster.pass(30 * MILLI);
     }
-    let ended = callers.finish(&mut servers.cluster);
-    assert!(ended.iter().all(|it| it.result.is_ok()));
+    for call in callers.finish(&mut servers.cluster) {
+        assert!(call.result.is_ok() && call.took < SECOND, "{:?}", call.took);
+    }
 }
 
 #[test]
@@ -266,5 +271,71 @@ fn a_leave_waits_for_a_large_answer() {
     servers.request(&mut callers, (1, "get"), 4, 20 * SECOND);
     servers.cluster.pass(100 * MILLI);
     servers.cluster.terminate(0);
+    assert!(callers.finish(&mut servers.cluster)[0].result.is_ok());
+}
+
+#[test]
+#[ignore = "long"]
+fn a_small_answer_does_not_wait_for_all_large_ones_of_its_topic() {
+    let mut cluster = settle(Simulation::of(2).start(|node: Handle| {
+        node.queries("get").unwrap().for_each(move |request| {
+            let size = usize::try_from(number_of(&request.payload)).unwrap();
+            node.answer(request.token, numbered(0, size)).unwrap();
+        })
+    }));
+    let effect = Effect::Bandwidth {
+        bytes_per_s: 12_500_000,
+        buffer: 100 * MILLI,
+    };
+    cluster.disturb(Scope::Everywhere, effect);
+    let (to, mut callers) = (cluster.handle(0).id(), Callers::default());
+    for size in [[1 << 20; 30], [4; 30]].concat() {
+        callers.start(&mut cluster, 1, async move |node, _| {
+            node.request(to, "get", numbered(size, 4), 30 * SECOND)
+                .await
+        });
+        cluster.pass(if size == 4 { 50 * MILLI } else { MILLI });
+    }
+    for call in &callers.finish(&mut cluster)[30..] {
+        assert!(call.result.is_ok() && call.took < 500 * MILLI, "{call:?}");
+    }
+}
+
+#[test]
+fn cancelled_calls_hold_nothing_on_their_server() {
+    for (topic, size) in [("echo", MAX_MAP_VALUE), ("get", 4)] {
+        let mut servers = Servers::start(Simulation::of(2), MAX_MAP_VALUE);
+        servers.limit_bandwidth(200_000);
+        let (client, to) = (servers.cluster.handle(1), servers.cluster.handle(0).id());
+        for number in 0..25 {
+            let request = client.request(to, topic, numbered(number, size), 30 * SECOND);
+            let cancelled = client.timeout(100 * MILLI, request);
+            assert_eq!(servers.cluster.block_on(SECOND, cancelled), None);
+        }
+        servers.cluster.heal();
+        let request = client.request(to, topic, numbered(25, size), 30 * SECOND);
+        assert!(servers.cluster.block_on(SECOND, request).is_ok());
+        let expected = if topic == "get" { 26 } else { 1 };
+        assert_eq!(servers.served().len(), expected);
+    }
+}
+
+#[test]
+fn a_payload_above_a_low_path_mtu_travels_in_parts() {
+    let mut servers = Servers::start(Simulation::of(2), 0);
+    servers
+        .cluster
+        .disturb(Scope::Everywhere, Effect::Longer(600));
+    // The nodes find the MTU from the datagrams that they have to repeat.
+    for from in [0, 1] {
+        let (client, to) = (
+            servers.cluster.handle(from),
+            servers.cluster.handle(1 - from).id(),
+        );
+        let request = client.request(to, "echo", numbered(0, 2000), 60 * SECOND);
+        assert!(servers.cluster.block_on(61 * SECOND, request).is_ok());
+    }
+    let mut callers = Callers::default();
+    servers.request(&mut callers, (1, "echo"), 900, SECOND);
     assert!(callers.finish(&mut servers.cluster)[0].result.is_ok());
 }

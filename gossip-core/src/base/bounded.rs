@@ -41,6 +41,13 @@ impl<T, const MAX: usize> Bounded<T, MAX> {
         Some(self.0.remove(at))
     }
 
+    /// Removes and returns the newest item that matches.
+    #[cfg(feature = "map")]
+    pub(crate) fn take_last(&mut self, matches: impl FnMut(&T) -> bool) -> Option<T> {
+        let at = self.0.iter().rposition(matches)?;
+        Some(self.0.remove(at))
+    }
+
     /// Removes the matching items as the iterator yields them, oldest first.
     pub(crate) fn take_all(
         &mut self,

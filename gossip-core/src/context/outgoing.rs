@@ -483,6 +483,8 @@ pub(crate) enum QueryOutgoing {
         ticket: Ticket,
         response: QueryResponse,
     },
+    /// A notice that this node no longer waits for a member's answer.
+    Cancel { to: NodeId, ticket: Ticket },
     /// A large request or answer, which a flow delivers.
     #[cfg_attr(
         not(feature = "map"),
@@ -508,7 +510,7 @@ impl QueryOutgoing {
     /// The destination of the message.
     const fn receiver(&self) -> Receiver {
         match self {
-            Self::Ask { to, .. } => Receiver::Member(*to),
+            Self::Ask { to, .. } | Self::Cancel { to, .. } => Receiver::Member(*to),
             Self::Response { to, requester, .. } => Receiver::Peer(*to, *requester),
             Self::Parts { to, .. } => *to,
         }

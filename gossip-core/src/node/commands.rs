@@ -183,6 +183,7 @@ impl Node {
                     id,
                     report: Report::Events,
                     targets: &targets,
+                    path: self.path_to(targets.only_member(), Some(&name), &payload),
                     name,
                     payload,
                     timeout,

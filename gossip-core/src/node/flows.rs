@@ -115,12 +115,7 @@ impl Node {
 
     /// Encodes the body of the next datagram that a flow may send.
     pub(super) fn poll_flows(&mut self, now: Instant, buffer: &mut [u8]) -> Option<Body> {
-        if self.local.has_left() {
-            return None;
-        }
-        #[cfg(feature = "queries")]
-        self.flows.start_calls(now, &self.env, &mut self.effects);
-        if self.flows.len() == 0 {
+        if self.flows.len() == 0 || self.local.has_left() {
             return None;
         }
         let mut turns = self.flows.len();
@@ -161,8 +156,7 @@ impl Node {
                         .write_part(now, env, members, peer, part, buffer);
                     if written.is_none() {
                         flow.stop_call(part.id);
-                        // This flow may have more to send, and a waiting call may take its place.
-                        self.flows.start_calls(now, env, &mut self.effects);
+                        // This flow may have more to send.
                         turns = self.flows.len();
                         continue;
                     }
@@ -210,7 +204,8 @@ impl Node {
         if let Some(peer) = peer
             && let Some(call) = self.queries.call(now, &self.env, &self.members, peer, id)
         {
-            self.flows.push_call(now, (peer, to), call);
+            self.flows
+                .push_call(now, &self.env, &mut self.effects, (peer, to), call);
         }
     }
 

@@ -198,12 +198,14 @@ impl Node {
         let members = &mut self.members;
         let replay_window = members.table.replay_window(sender.id, sender.generation)?;
         let previous = replay_window.latest();
+        let is_whole_query = matches!(
+            datagram.message,
+            Message::Ask { .. } | Message::Request { .. }
+        );
         let arrival = match replay_window.is_new() && may_be_forgotten {
             true => Arrival::Leap,
             // A query that arrives after its ticket is forgotten would be handled twice (rule Q4).
-            false if matches!(datagram.message, Message::Ask { .. }) => {
-                replay_window.record(sequence)
-            }
+            false if is_whole_query => replay_window.record(sequence),
             false => replay_window.record_datagram(sequence, len),
         };
         if arrival != Arrival::Leap {

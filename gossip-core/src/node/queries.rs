@@ -3,17 +3,18 @@
 use super::machine::Node;
 use crate::api::command::{CommandError, check_timeout};
 use crate::base::capability::Capability;
+use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, MAX_VALUE, Value};
 use crate::base::logging::log_limited;
 use crate::base::query_id::AnswerToken;
 use crate::base::time::Instant;
 use crate::context::add;
-use crate::model::membership::MemberState;
+use crate::model::membership::{MemberState, Record};
 use crate::protocol::capabilities::require;
 use crate::protocol::local::Standing;
 use crate::protocol::query::Access;
 use crate::protocol::query::dispatch::FollowUp;
-use crate::protocol::query::sizes::{SizeLimit, check_size, fits_datagram};
+use crate::protocol::query::sizes::{Path, SizeLimit, check_size, fits_datagram};
 use crate::protocol::query::{NewQuery, Reply};
 use crate::protocol::trust::{Action, Source};
 use crate::wire::datagram::Datagram;
@@ -67,6 +68,18 @@ impl Node {
         released
     }
 
+    /// Whether a payload for a member must travel in parts, because the path's MTU is low.
+    pub(super) fn path_to(&self, to: Option<NodeId>, topic: Option<&Key>, payload: &Value) -> Path {
+        if self.path_mtu.narrow() == 0 || !cfg!(feature = "map") {
+            return Path::Wide;
+        }
+        let member = to.and_then(|id| self.members.table.get(id));
+        let member = member.filter(|it| it.has_capability(Capability::LargeRequests));
+        member.and_then(Record::address).map_or(Path::Wide, |to| {
+            Path::of(self.path_mtu.limits(&self.env, to).max, topic, payload)
+        })
+    }
+
     /// Starts a query.
     ///
     /// # Errors
@@ -92,7 +105,7 @@ impl Node {
     /// Checks the size of a request, and that its only target, if it names one, can receive it.
     pub(super) fn check_query(
         &self,
-        only_target: Option<crate::base::identity::NodeId>,
+        only_target: Option<NodeId>,
         topic: &Key,
         payload: &Value,
     ) -> Result<(), CommandError> {
@@ -126,8 +139,9 @@ impl Node {
             self.on_oversized_answer(token, payload.len());
             return Err(error);
         }
+        let path = self.path_to(Some(token.asker), None, &payload);
         let (env, effects) = (&self.env, &mut self.effects);
-        if let Some(reply) = self.queries.answer(env, effects, token, payload)? {
+        if let Some(reply) = self.queries.answer(env, effects, token, payload, path)? {
             self.reply(reply);
         }
         Ok(())

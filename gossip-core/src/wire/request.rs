@@ -52,6 +52,8 @@ pub(crate) enum Progress {
     Incomplete,
     /// The application has taken it.
     Taken,
+    /// Its requester no longer waits. Only this state is sent to the target.
+    Cancelled,
 }
 
 /// Where a part belongs in its payload.

@@ -98,7 +98,7 @@ fn writes_report_invalid_arguments_and_a_stopped_node() {
     let too_long = WriteError::Value(ValueError(MAX_MAP_VALUE + 1));
     assert_eq!(a.broadcast("t", vec![0; MAX_MAP_VALUE + 1]), Err(too_long));
     let error = a.broadcast("t", vec![0; MAX_VALUE + 1]).unwrap_err();
-    assert!(error.to_string().contains("at most 1024"), "{error}");
+    assert!(error.to_string().contains("the limit is 1007"), "{error}");
     assert!(a.messages("t".repeat(MAX_KEY + 1)).is_err());
     assert!(a.queries("t".repeat(MAX_KEY + 1)).is_err());
     a.shutdown();
@@ -115,7 +115,8 @@ fn a_blocking_request_and_a_blocking_watch_time_out() {
     let _unread = a.queries("unread").unwrap();
     let short = Duration::from_millis(10);
     let late = a.request(a.id(), "unread", "", short);
-    assert_eq!(late, Err(RequestError::TimedOut));
+    // It is refused shortly before its deadline, unless the machine is too slow for that.
+    assert_matches!(late, Err(RequestError::Refused | RequestError::TimedOut));
     let mut watch = a.map().watch_prefix("").into_iter();
     assert!(watch.next().is_some());
     assert_eq!(watch.next_timeout(short), Err(NoEvent::Yet));

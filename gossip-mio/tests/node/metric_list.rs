@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_lite::{StreamExt, future};
-use gossip_net::gossip_core::{MAX_QUERIES, MAX_VALUE};
+use gossip_net::gossip_core::{MAX_MAP_VALUE, MAX_QUERIES};
 use gossip_net::transport::MemoryNetwork;
 use gossip_net::{Builder, Config, Handle, MemberFilter, Metric, MetricKind, NodeId, RequestError};
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
@@ -114,7 +114,7 @@ async fn requests_are_counted_by_the_client_and_answers_by_the_server() {
         (&client, 1),
         (&client, 1),
         (&server, 1),
-        (&client, MAX_VALUE + 1),
+        (&client, MAX_MAP_VALUE + 1),
     ] {
         let serve = async {
             let token = requests.next().await.unwrap().token;
@@ -138,9 +138,12 @@ async fn each_failed_request_is_counted_once_by_its_error() {
     let [client, server] = pair(&network).await;
     let mut slow = server.queries("slow").unwrap();
     let long_topic = "t".repeat(100_000);
+    network.block(server.local_addr(), client.local_addr());
+    let request = client.request(server.id(), "slow", "", Duration::from_millis(20));
+    assert_eq!(request.await, Err(RequestError::TimedOut));
+    network.heal();
     // Each error occurs a different number of times, so that swapped labels are noticed.
     for (times, to, topic, timeout) in [
-        (1, server.id(), "slow", Duration::from_millis(20)),
         (2, server.id(), "unserved", LIMIT),
         (3, NodeId::from(1), "slow", LIMIT),
         (4, server.id(), &long_topic, LIMIT),
@@ -179,7 +182,7 @@ async fn a_request_is_abandoned_only_if_it_is_dropped_while_it_waits() {
     assert_eq!(outcomes(&node), "");
 
     // This has failed by the time at which it yields.
-    let unknown = node.request(NodeId::from(1), "slow", vec![0; MAX_VALUE + 1], LIMIT);
+    let unknown = node.request(NodeId::from(1), "slow", vec![0; MAX_MAP_VALUE + 1], LIMIT);
     assert_eq!(future::poll_once(unknown).await, None);
     assert_eq!(outcomes(&node), "not_sent=1");
 

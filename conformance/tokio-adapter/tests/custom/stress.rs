@@ -52,7 +52,9 @@ async fn requests_survive(server: &Handle, client: &Handle) {
     }
     let mut requests = server.queries("work").unwrap();
     let expired = server.request(server.id(), "work", "old", Duration::from_millis(5));
-    assert_eq!(expired.await, Err(RequestError::TimedOut));
+    // It is refused shortly before its deadline, unless the machine is too slow for that.
+    let expired = expired.await;
+    std::assert_matches!(expired, Err(RequestError::Refused | RequestError::TimedOut));
 
     let sent = server.now();
     let mut answer = pin!(client.request(server.id(), "work", "new", LIMIT));

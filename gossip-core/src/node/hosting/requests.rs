@@ -132,6 +132,7 @@ impl HostedRequests for Node {
             id,
             report: Report::Result,
             targets: &Targets::Members(vec![to]),
+            path: self.path_to(Some(to), Some(&topic), &payload),
             name: topic,
             payload,
             timeout,
@@ -151,6 +152,7 @@ impl HostedRequests for Node {
 
     fn cancel_query(&mut self, id: QueryId) {
         self.queries.cancel(&self.env, &mut self.effects, id);
+        self.apply_effects();
     }
 
     fn handle_queued_datagram(

@@ -4,8 +4,9 @@ use crate::base::bounded::Bounded;
 use crate::base::origin::Origin;
 use crate::wire::flow::{FlowAck, FlowHead};
 
-/// The number of senders that are tracked. Forgetting one costs at most some retransmissions.
-const MAX_FLOW_SENDERS: usize = 32;
+/// The number of senders that are tracked. Forgetting one makes its datagrams count as lost, and any
+/// number of members may send large requests at once.
+const MAX_FLOW_SENDERS: usize = if cfg!(feature = "queries") { 1024 } else { 32 };
 
 /// How far a number may lie behind the highest one. Any other belongs to a new flow.
 const MAX_REORDERING: u32 = 4096;
@@ -17,7 +18,7 @@ pub(crate) struct Acknowledgements(Bounded<(Origin, FlowAck), MAX_FLOW_SENDERS>)
 impl Acknowledgements {
     /// Whether no later datagram of this sender has been accepted.
     pub(crate) fn is_latest(&self, sender: Origin, head: FlowHead) -> bool {
-        let known = self.0.iter().find(|(other, _)| *other == sender);
+        let known = self.0.iter().rfind(|(other, _)| *other == sender);
         known.is_none_or(|(_, ack)| ack.number.wrapping_sub(head.number) > MAX_REORDERING)
     }
 
@@ -26,7 +27,7 @@ impl Acknowledgements {
     pub(crate) fn on_accepted(&mut self, sender: Origin, head: FlowHead) -> Option<FlowAck> {
         let number = head.number;
         let alone = FlowAck { number, earlier: 0 };
-        let Some((_, before)) = self.0.take_first(|(other, _)| *other == sender) else {
+        let Some((_, before)) = self.0.take_last(|(other, _)| *other == sender) else {
             self.0.push((sender, alone));
             return Some(alone);
         };

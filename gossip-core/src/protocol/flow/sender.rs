@@ -229,6 +229,11 @@ impl Flow {
             && self.sent.is_empty()
     }
 
+    /// Whether it has a response to encode, or retains datagrams of one.
+    pub(super) fn has_response(&self) -> bool {
+        self.delta.is_some() || !self.repairs.is_empty() || self.unacked_bytes() > 0
+    }
+
     pub(super) const fn has_rtt(&self) -> bool {
         self.congestion.has_rtt()
     }
@@ -631,7 +636,10 @@ impl Flow {
 
     /// The next time after `now` at which the flow has something to do.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
-        let has_room = !self.is_idle() && self.in_flight < self.window(now);
+        if self.is_idle() {
+            return None;
+        }
+        let has_room = self.in_flight < self.window(now);
         let paced = Some(self.congestion.next_send()).filter(|at| has_room && *at > now);
         let deadlines = [paced, self.loss_at, self.probe_at()];
         deadlines.into_iter().flatten().min()

@@ -15,8 +15,11 @@ use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members, Receiver, Timer};
 use crate::model::member_log::attribute::CAPABILITIES;
 
-/// The maximum number of flows, and of those that carry a delta. Further responses are sent
-/// without a flow.
+/// The maximum number of flows. One that carries only calls retains no payload.
+const MAX_FLOWS_WITH_CALLS: usize = 1024;
+
+/// The maximum number of flows that carry a response, and of those that carry a delta. Further
+/// responses are sent without a flow.
 pub(crate) const MAX_FLOWS: usize = 32;
 pub(crate) const MAX_STREAMS: u32 = 8;
 
@@ -39,9 +42,6 @@ pub(crate) struct Flows {
     list: VecDeque<Flow>,
     /// When an acknowledgement last arrived after its flow had ended.
     late_ack_at: Option<Instant>,
-    /// The calls that wait until a flow is idle, oldest first.
-    #[cfg(feature = "queries")]
-    waiting_calls: VecDeque<(Origin, Receiver, Call)>,
 }
 
 impl Flows {
@@ -88,12 +88,16 @@ impl Flows {
 
     /// Whether a response to this peer can have a flow.
     pub(crate) fn has_capacity(&self, peer: Origin, lane: Lane) -> bool {
-        (lane != Lane::Delta || self.streams() < MAX_STREAMS) && self.has_flow_for(peer)
+        let others = self.list.iter().filter(|flow| flow.peer != peer);
+        let responding = others.filter(|flow| flow.has_response()).count();
+        (lane != Lane::Delta || self.streams() < MAX_STREAMS)
+            && responding < MAX_FLOWS
+            && self.has_flow_for(peer)
     }
 
     fn has_flow_for(&self, peer: Origin) -> bool {
         let is_usable = |flow: &Flow| flow.peer == peer || flow.is_idle();
-        self.list.len() < MAX_FLOWS || self.list.iter().any(is_usable)
+        self.list.len() < MAX_FLOWS_WITH_CALLS || self.list.iter().any(is_usable)
     }
 
     /// The flow for a new response, which must have [capacity](Self::has_capacity).
@@ -102,11 +106,25 @@ impl Flows {
         now: Instant,
         env: &Env,
         effects: &mut Effects,
+        to: (Origin, Receiver),
+    ) -> Option<&mut Flow> {
+        self.open_within(now, env, effects, to, MAX_FLOWS)
+    }
+
+    /// As [`Self::open`]. From `max_flows` on, a new flow replaces an idle one if there is any.
+    fn open_within(
+        &mut self,
+        now: Instant,
+        env: &Env,
+        effects: &mut Effects,
         (peer, to): (Origin, Receiver),
+        max_flows: usize,
     ) -> Option<&mut Flow> {
         if self.get(peer).is_none() {
-            if self.list.len() >= MAX_FLOWS {
-                self.list.remove(self.list.iter().position(Flow::is_idle)?);
+            if self.list.len() >= max_flows
+                && let Some(idle) = self.list.iter().position(Flow::is_idle)
+            {
+                self.list.remove(idle);
             }
             // Flows that start together share this node's uplink.
             let busy = self.list.iter().filter(|flow| !flow.is_idle()).count();
@@ -122,33 +140,28 @@ impl Flows {
         Some(flow)
     }
 
-    /// Queues a large request or answer, unless it is being delivered already.
+    /// Delivers a large request or answer, unless that has begun already. If there are too many
+    /// flows, the request's next retransmission tries again.
     #[cfg(feature = "queries")]
-    pub(crate) fn push_call(&mut self, now: Instant, (peer, to): (Origin, Receiver), call: Call) {
-        if let Some(flow) = self.get_mut(peer).filter(|flow| flow.carries(call.id)) {
-            return flow.on_repeated_request(now, to);
-        }
-        let mut waiting = self.waiting_calls.iter();
-        if !waiting.any(|(other, _, it)| *other == peer && it.id == call.id) {
-            self.waiting_calls.push_back((peer, to, call));
-        }
-    }
-
-    /// Passes the waiting calls to flows. They keep their order, so that the peers that have a flow
-    /// cannot keep it busy for ever.
-    #[cfg(feature = "queries")]
-    pub(crate) fn start_calls(&mut self, now: Instant, env: &Env, effects: &mut Effects) {
-        while let Some((peer, mut to, call)) = self.waiting_calls.front().copied()
-            && self.has_flow_for(peer)
-        {
-            self.waiting_calls.pop_front();
+    pub(crate) fn push_call(
+        &mut self,
+        now: Instant,
+        env: &Env,
+        effects: &mut Effects,
+        (peer, mut to): (Origin, Receiver),
+        call: Call,
+    ) {
+        match self.get_mut(peer) {
+            Some(flow) if flow.carries(call.id) => return flow.on_repeated_request(now, to),
             // A response keeps the address from which it was requested.
-            if let Some(flow) = self.get(peer).filter(|flow| !flow.is_idle()) {
-                to = flow.to;
-            }
-            if let Some(flow) = self.open(now, env, effects, (peer, to)) {
-                flow.push_call(call);
-            }
+            Some(flow) if !flow.is_idle() => to = flow.to,
+            _ => {}
+        }
+        if self.has_flow_for(peer)
+            && let Some(flow) =
+                self.open_within(now, env, effects, (peer, to), MAX_FLOWS_WITH_CALLS)
+        {
+            flow.push_call(call);
         }
     }
 
@@ -185,8 +198,6 @@ impl Flows {
             .retain(|flow| !flow.has_timed_out(env, self.late_ack_at));
         if self.list.is_empty() {
             self.list = VecDeque::new();
-            #[cfg(feature = "queries")]
-            self.waiting_calls.shrink_to_fit();
         }
         self.list.iter_mut().for_each(|flow| flow.on_timeout(env));
         self.set_timer(env.now, env, effects);

@@ -75,6 +75,11 @@ impl Queries {
             }
             Message::QueryProgress { ticket, progress } => match progress {
                 Progress::Taken => requester.on_taken(sender, ticket),
+                Progress::Cancelled => {
+                    if access.is_trusted() {
+                        self.responder.on_cancelled(env, sender, ticket);
+                    }
+                }
                 Progress::Incomplete => {
                     // The advertised address may be unreachable behind a NAT (rule Q3).
                     let to = if access.is_trusted() {

@@ -57,7 +57,7 @@ use core::time::Duration;
 use siphasher::sip::SipHasher13;
 
 use crate::api::command::CommandError;
-use crate::base::capability::Capability;
+use crate::base::capability::{Capability, knows_requests};
 use crate::base::codec::Writer;
 use crate::base::key_value::Value;
 use crate::base::query_id::AnswerToken;
@@ -65,6 +65,7 @@ use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members, QueryOutgoing, QueryResponse};
 use crate::wire::datagram::{Encoder, Space};
 use crate::wire::message::Message;
+use crate::wire::request::Progress;
 #[cfg(feature = "unstable-hosting")]
 pub(crate) use budgets::Budget;
 pub(crate) use deferred::Deferred;
@@ -73,7 +74,7 @@ pub(crate) use incoming::{Access, Reply};
 pub use requester::NoAnswer;
 pub(crate) use requester::{NewQuery, Report, Requester};
 pub(crate) use responder::Responder;
-use sizes::{SizeLimit, check_size};
+use sizes::{Path, SizeLimit, check_size};
 #[cfg(feature = "unstable-hosting")]
 pub use {open::refusal_margin, responder::TakenRequest};
 
@@ -188,9 +189,10 @@ impl Queries {
         effects: &mut Effects,
         token: AnswerToken,
         payload: Value,
+        path: Path,
     ) -> Result<Option<Reply>, CommandError> {
         if token.asker != env.own_id {
-            return self.responder.answer(env, token, payload).map(Some);
+            return self.responder.answer(env, token, payload, path).map(Some);
         }
         self.responder.expire(env);
         self.responder
@@ -227,6 +229,13 @@ impl Queries {
                 let fits = writer.put(&request.topic.as_str()) && writer.append(payload);
                 return fits.then(|| head.saturating_add(writer.len()));
             }
+            QueryOutgoing::Cancel { to, ticket } => {
+                let target = members.table.get(to)?;
+                target.advertised().filter(|it| knows_requests(it))?;
+                let progress = Progress::Cancelled;
+                let message = Message::QueryProgress { ticket, progress };
+                return Some(Encoder::new(space, sender, message)?.len());
+            }
             // The node passes it to a flow instead.
             QueryOutgoing::Parts { .. } => return None,
         };
@@ -236,7 +245,7 @@ impl Queries {
             QueryResponse::Progress(progress) => {
                 // A prompt handler has answered by now, which makes the receipt unnecessary.
                 let is_open = self.responder.is_open(AnswerToken { asker, ticket });
-                if progress == crate::wire::request::Progress::Taken && !is_open {
+                if progress == Progress::Taken && !is_open {
                     return None;
                 }
                 (Message::QueryProgress { ticket, progress }, &[][..])

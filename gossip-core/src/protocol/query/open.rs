@@ -58,6 +58,8 @@ pub(super) struct OpenRequest {
     pub(super) expiry: Instant,
     /// The time that it had left when it was sent.
     pub(super) timeout: Duration,
+    /// Whether its requester has said that it no longer waits.
+    pub(super) is_cancelled: bool,
     pub(super) usage: Usage,
     pub(super) stage: Stage,
     /// Its entry in [`Open::reviews`].

@@ -24,7 +24,7 @@ use smallvec::SmallVec;
 use super::assembly::Assembly;
 use super::budgets::{Budget, Budgets, Slots};
 use super::schedule::{Attempt, Lane, Schedule};
-use super::sizes::fits_datagram;
+use super::sizes::{Path, fits_datagram};
 use super::targets::{choose, has_stopped_serving, is_up};
 use super::tickets::{TicketTime, Tickets};
 use crate::api::command::CommandError;
@@ -170,13 +170,15 @@ pub(crate) struct NewQuery<'a> {
     pub(crate) name: Key,
     pub(crate) payload: Value,
     pub(crate) timeout: Duration,
+    /// The path to its only target.
+    pub(crate) path: Path,
 }
 
 impl NewQuery<'_> {
     fn form(&self, env: &Env) -> Form {
         if self.targets.only_member().is_none() {
             Form::Group
-        } else if fits_datagram(env, Some(&self.name), &self.payload) {
+        } else if self.path == Path::Wide && fits_datagram(env, Some(&self.name), &self.payload) {
             Form::Single
         } else {
             Form::Large { is_sent: false }
@@ -436,7 +438,11 @@ impl Requester {
         span: Span,
         part: &[u8],
     ) -> Option<()> {
-        let (position, ..) = self.find_unanswered(from, ticket)?;
+        let Some((position, ..)) = self.find_unanswered(from, ticket) else {
+            // The request has timed out, or the notice of its cancellation was lost.
+            effects.send(Outgoing::Query(QueryOutgoing::Cancel { to: from, ticket }));
+            return None;
+        };
         let query = self.open.queries.get_mut(&position.query)?;
         if query.form == Form::Group {
             return None;
@@ -612,8 +618,18 @@ impl Requester {
     /// Ends a query without a report, because nothing waits for its answers.
     #[cfg(feature = "unstable-hosting")]
     pub(crate) fn cancel(&mut self, effects: &mut Effects, id: QueryId) {
-        if let Some(first) = self.open.numbers.get(&id).copied() {
-            self.remove(effects, first);
+        let Some(first) = self.open.numbers.get(&id).copied() else {
+            return;
+        };
+        // The target may hold a large request or answer for it.
+        if let Some(query) = self.remove(effects, first)
+            && query.form != Form::Group
+            && let Some(target) = query.targets.first().filter(|it| it.generation.is_some())
+        {
+            effects.send(Outgoing::Query(QueryOutgoing::Cancel {
+                to: target.id,
+                ticket: self.tickets.ticket(query.time, first),
+            }));
         }
     }
 

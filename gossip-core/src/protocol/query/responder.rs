@@ -26,11 +26,12 @@ use super::incoming::{Access, Handled, QueryRequest, Reply};
 use super::large_answers::{LargeAnswer, LargeAnswers};
 use super::open::{Open, OpenRequest, Stage};
 use super::shares::Usage;
-use super::sizes::fits_datagram;
+use super::sizes::{Path, fits_datagram};
 use super::topics::{Queued, Topics};
 use crate::api::command::CommandError;
 use crate::api::event::Event;
 use crate::base::key_value::Value;
+use crate::base::origin::Origin;
 use crate::base::query_id::{AnswerToken, TICKET_BYTES, Ticket};
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, Timer};
@@ -197,6 +198,7 @@ impl Responder {
             until,
             expiry: until - request.waited,
             timeout: request.timeout(),
+            is_cancelled: false,
             usage: Usage {
                 open: 1,
                 unread: 1,
@@ -431,16 +433,21 @@ impl Responder {
         env: &Env,
         token: AnswerToken,
         payload: Value,
+        path: Path,
     ) -> Result<Reply, CommandError> {
         self.expire(env);
         let open = self.remove(token).ok_or(CommandError::QuestionOver)?;
-        let outcome = if fits_datagram(env, None, &payload) {
+        let needs_parts = path == Path::Narrow && open.wanted != Wanted::SmallAnswer;
+        let outcome = if fits_datagram(env, None, &payload) && !needs_parts {
             Outcome::Answered {
                 // A request has a few more bytes of overhead than an answer.
                 is_short: payload.len() <= open.size,
                 number: self.finished.cache(open.until, payload),
             }
+        } else if open.is_cancelled {
+            FORGOTTEN
         } else {
+            self.topics.on_large_answer(&open.topic);
             let answer = LargeAnswer {
                 payload,
                 topic: open.topic,
@@ -458,6 +465,20 @@ impl Responder {
         Ok(self.finish(env, open.source, token, open.signature, open.until, outcome))
     }
 
+    /// Frees what a request holds, because its requester no longer waits (rule Q11).
+    pub(super) fn on_cancelled(&mut self, env: &Env, requester: Origin, ticket: Ticket) {
+        let asker = requester.id;
+        let token = AnswerToken { asker, ticket };
+        self.drop_large_answer(token);
+        let Some(open) = self.open.get_mut(token) else {
+            return;
+        };
+        open.is_cancelled = true;
+        if open.may_be_refused() {
+            self.close(env, token, Outcome::Refused);
+        }
+    }
+
     /// Fails an open request, because the application's answer is too large.
     pub(crate) fn on_oversized_answer(&mut self, env: &Env, token: AnswerToken) -> Option<Reply> {
         self.close(env, token, Outcome::Failed(FailureCause::AnswerTooLarge))
@@ -470,11 +491,7 @@ impl Responder {
 
     /// The large answer that a requester has yet to receive.
     #[cfg(feature = "map")]
-    pub(super) fn large_answer(
-        &self,
-        requester: crate::base::origin::Origin,
-        ticket: Ticket,
-    ) -> Option<&Value> {
+    pub(super) fn large_answer(&self, requester: Origin, ticket: Ticket) -> Option<&Value> {
         let asker = requester.id;
         self.large_answers
             .get(AnswerToken { asker, ticket }, requester.generation)

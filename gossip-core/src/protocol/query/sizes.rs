@@ -3,12 +3,36 @@
 use crate::api::command::{CommandError, check_small};
 use crate::base::key_value::{Key, Value};
 use crate::context::Env;
+use crate::wire::datagram::SENDER_BYTES;
+use crate::wire::frame::MAX_FRAME_OVERHEAD_BYTES;
 
 /// Whether a payload may exceed a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SizeLimit {
     Datagram,
     MaxValue,
+}
+
+/// Whether the path to a member carries a payload in one datagram.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Path {
+    Wide,
+    /// Its MTU is too low, but the member accepts parts.
+    Narrow,
+}
+
+/// The most that a datagram adds to the topic and the payload of a request, with encryption.
+const REQUEST_OVERHEAD_BYTES: usize = MAX_FRAME_OVERHEAD_BYTES + SENDER_BYTES + 15;
+
+impl Path {
+    /// `mtu` is the largest datagram that reaches a member which accepts parts.
+    pub(crate) fn of(mtu: usize, topic: Option<&Key>, payload: &Value) -> Self {
+        if entry_size(topic, payload).saturating_add(REQUEST_OVERHEAD_BYTES) <= mtu {
+            Self::Wide
+        } else {
+            Self::Narrow
+        }
+    }
 }
 
 /// Whether a request, or an answer without a topic, travels in one datagram.

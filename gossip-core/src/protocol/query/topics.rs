@@ -33,11 +33,21 @@ pub(super) struct Queued {
     pub(super) refuse_at: Instant,
 }
 
+#[derive(Debug, Default)]
+struct Queue {
+    /// By order of arrival.
+    requests: BTreeMap<u64, Queued>,
+    /// Whether the newest goes first while a backlog of answers holds requests back. That changes
+    /// with each large answer.
+    is_turn_of_newest: bool,
+    /// Whether a backlog has held back a request since the queue was last empty.
+    is_held_back: bool,
+}
+
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Topics {
-    /// The queue of each claimed topic, by order of arrival.
-    claimed: BTreeMap<Key, BTreeMap<u64, Queued>>,
+    claimed: BTreeMap<Key, Queue>,
     next_number: u64,
     /// The claimed topics whose consumers must look again.
     due: BTreeSet<Key>,
@@ -66,14 +76,21 @@ impl Topics {
             return Err(request.payload);
         };
         self.next_number = self.next_number.wrapping_add(1);
-        queue.insert(self.next_number, request);
+        queue.is_held_back &= !queue.requests.is_empty();
+        queue.requests.insert(self.next_number, request);
         self.due.insert(topic.clone());
         Ok(self.next_number)
     }
 
     pub(super) fn remove(&mut self, topic: &Key, number: u64) {
         if let Some(queue) = self.claimed.get_mut(topic) {
-            queue.remove(&number);
+            queue.requests.remove(&number);
+        }
+    }
+
+    pub(super) fn on_large_answer(&mut self, topic: &Key) {
+        if let Some(queue) = self.claimed.get_mut(topic) {
+            queue.is_turn_of_newest = !queue.is_turn_of_newest;
         }
     }
 
@@ -81,6 +98,9 @@ impl Topics {
     ///
     /// Under overload, the oldest is always about to expire. It would be answered too late, and so
     /// would each one after it. The newest still has its time, and the old ones are refused.
+    ///
+    /// Behind a backlog of large answers, the oldest and the newest take turns. Nothing shows which
+    /// request has a small answer, but one that does then waits for at most two large ones.
     pub(super) fn pop(
         &mut self,
         now: Instant,
@@ -89,21 +109,29 @@ impl Topics {
     ) -> Option<Queued> {
         let queue = self.claimed.get_mut(topic)?;
         let mut candidates = queue
+            .requests
             .iter()
             .filter(|(_, it)| now < it.refuse_at && !must_wait(it.requester));
-        let (mut number, oldest) = candidates.next()?;
-        if oldest.stale_at <= now
-            && let Some((newest, _)) = candidates.next_back()
-        {
+        let Some((mut number, oldest)) = candidates.next() else {
+            queue.is_held_back = !queue.requests.is_empty();
+            return None;
+        };
+        let is_newest_first =
+            oldest.stale_at <= now || (queue.is_held_back && queue.is_turn_of_newest);
+        if is_newest_first && let Some((newest, _)) = candidates.next_back() {
             number = newest;
         }
         let number = *number;
-        queue.remove(&number)
+        queue.requests.remove(&number)
     }
 
     /// Makes the consumers of a topic look again, if it has requests.
     pub(super) fn mark_due(&mut self, topic: Key) {
-        if self.claimed.get(&topic).is_some_and(|it| !it.is_empty()) {
+        if self
+            .claimed
+            .get(&topic)
+            .is_some_and(|it| !it.requests.is_empty())
+        {
             self.due.insert(topic);
         }
     }
@@ -123,7 +151,8 @@ impl Topics {
 
     /// Ends a claim, and returns the unread requests.
     pub(super) fn release(&mut self, topic: &Key) -> impl Iterator<Item = Queued> + use<> {
-        self.claimed.remove(topic).unwrap_or_default().into_values()
+        let queue = self.claimed.remove(topic).unwrap_or_default();
+        queue.requests.into_values()
     }
 
     /// Sets whether anything reads the requests that become events.

@@ -159,6 +159,6 @@ fn a_broadcast_above_the_fixed_limit_is_not_blamed_on_a_setting() {
     assert_eq!(send(1006).0, 200);
     assert_eq!(
         send(1007).1["remedy"],
-        "shorten it, or put the data in the shared map"
+        "shorten it, or use a request to one member or the shared map"
     );
 }

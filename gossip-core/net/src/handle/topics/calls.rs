@@ -89,11 +89,11 @@ impl Calls {
                 return result;
             }
             // An attempt without time for its answer would turn a certain outcome into an unknown
-            // one. An overloaded server refuses late, and would take that long again.
+            // one. An overloaded server refuses late, and would hardly be faster with the rest.
             let now = host.now();
             let mut needed = backoff.saturating_mul(2);
             if result == Err(RequestError::Refused) {
-                needed = needed.max(now - began);
+                needed = needed.max(part(now - began, 2));
             }
             if deadline - now < needed {
                 return result;

@@ -2,80 +2,123 @@
 //!
 //! A loop that starts a task for each request takes them as fast as they come. If the tasks share a
 //! slower resource, the queue moves into the application, where nothing refuses a request before it
-//! expires. The server therefore leaves requests in the node while the handlers' backlog would last
-//! for most of a timeout at their current rate.
+//! expires. Once most slow handlers outlast the timeout, the server therefore takes only as many requests
+//! as they finish in five eighths of it, and leaves the others in the node. That limit rises slowly.
 //!
-//! Only handlers that have taken long count towards that rate, and the limit lapses while none
-//! finishes. They may be waiting for requests of this very topic, which must then get through.
+//! The limit ends if no slow handler finishes. They may be waiting for requests of this very topic,
+//! which must then get through.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use gossip_core::Instant;
 use gossip_core::util::part;
-use gossip_core::{Instant, MAX_QUERIES, NodeId};
 
-/// The rate is measured over this part of a timeout.
+/// The handlers are judged after each such part of a timeout.
 const PERIODS_PER_TIMEOUT: u32 = 8;
-/// The backlog may last for this many periods.
+/// A new limit is what they finish in this many periods.
 const MAX_BACKLOG_PERIODS: usize = 5;
+/// In each further period, it rises by one in this many.
+const LIMIT_PER_RISE: usize = 128;
 
+const MIN_HANDLER_LIMIT: usize = 16;
 const MIN_LOAD_PERIOD: Duration = Duration::from_millis(1);
+
+/// What has happened in one period.
+#[derive(Clone, Copy, Debug, Default)]
+struct Period {
+    /// The most time that a request had left when it was taken.
+    timeout: Duration,
+    finished: usize,
+    /// Those that took a period or more.
+    slow: usize,
+    /// Those of them that took longer than the timeout.
+    late: usize,
+}
 
 /// The requests that a server has yielded, and whose handlers have not finished. That includes those
 /// which have expired meanwhile.
 #[derive(Debug, Default)]
 pub(super) struct Load {
     serving: usize,
-    by_caller: BTreeMap<NodeId, usize>,
-    period: Duration,
+    /// The longest recent one.
+    timeout: Duration,
     period_end: Instant,
-    /// The handlers that have finished in this period and in the one before, after a period or more.
-    finished: usize,
-    finished_before: usize,
+    current: Period,
+    previous: Period,
+    limit: Option<usize>,
+    /// When the limit was last set or reached. It ends a timeout later.
+    limited_at: Instant,
 }
 
 impl Load {
-    pub(super) fn on_taken(&mut self, from: NodeId, time_left: Duration) {
-        self.period = part(time_left, PERIODS_PER_TIMEOUT).max(MIN_LOAD_PERIOD);
+    pub(super) fn on_taken(&mut self, now: Instant, time_left: Duration) {
+        self.advance(now);
+        self.current.timeout = self.current.timeout.max(time_left);
+        self.timeout = self.timeout.max(time_left);
         self.serving = self.serving.saturating_add(1);
-        let count = self.by_caller.entry(from).or_default();
-        *count = count.saturating_add(1);
     }
 
-    pub(super) fn on_finished(&mut self, now: Instant, from: NodeId, taken_at: Instant) {
-        if now - taken_at >= self.period {
-            self.advance(now);
-            self.finished = self.finished.saturating_add(1);
+    pub(super) fn on_finished(&mut self, now: Instant, taken_at: Instant) {
+        self.advance(now);
+        self.current.finished = self.current.finished.saturating_add(1);
+        let took = now - taken_at;
+        if took >= self.period() {
+            self.current.slow = self.current.slow.saturating_add(1);
+        }
+        if took >= self.timeout.max(self.period()) {
+            self.current.late = self.current.late.saturating_add(1);
         }
         self.serving = self.serving.saturating_sub(1);
-        match self.by_caller.get_mut(&from) {
-            Some(count @ 2..) => *count = count.saturating_sub(1),
-            _ => drop(self.by_caller.remove(&from)),
-        }
     }
 
-    /// Whether the load is too low for any limit.
-    pub(super) fn is_light(&self) -> bool {
-        self.serving < MAX_QUERIES.saturating_mul(self.by_caller.len().max(1))
+    pub(super) fn is_below_limit(&self) -> bool {
+        self.limit.is_none_or(|limit| self.serving < limit)
     }
 
     /// If the server must take no request, the time to ask again unless a handler finishes first.
     pub(super) fn full_until(&mut self, now: Instant) -> Option<Instant> {
         self.advance(now);
-        let rate = self.finished.max(self.finished_before);
-        let is_behind = rate > 0 && self.serving >= rate.saturating_mul(MAX_BACKLOG_PERIODS);
-        (is_behind && !self.is_light()).then_some(self.period_end)
+        if self.current.slow == 0 && self.previous.slow == 0 {
+            self.limit = None;
+        }
+        if self.is_below_limit() {
+            return None;
+        }
+        self.limited_at = now;
+        Some(self.period_end)
+    }
+
+    fn period(&self) -> Duration {
+        part(self.timeout, PERIODS_PER_TIMEOUT).max(MIN_LOAD_PERIOD)
     }
 
     fn advance(&mut self, now: Instant) {
-        // A request with a shorter timeout must not wait for a long period to end.
-        self.period_end = self.period_end.min(now + self.period);
         if now < self.period_end {
             return;
         }
-        let is_next_period = now < self.period_end + self.period;
-        self.finished_before = if is_next_period { self.finished } else { 0 };
-        self.finished = 0;
-        self.period_end = now + self.period;
+        let ended = std::mem::take(&mut self.current);
+        if ended.late > ended.slow / 2 {
+            let limit = ended.finished.saturating_mul(MAX_BACKLOG_PERIODS);
+            self.limit = Some(limit.max(MIN_HANDLER_LIMIT));
+            self.limited_at = now;
+        } else if now - self.limited_at < self.timeout {
+            let rise = |limit: usize| limit.saturating_add(limit.div_ceil(LIMIT_PER_RISE));
+            self.limit = self.limit.map(rise);
+        } else {
+            self.limit = None;
+        }
+        // The handlers that are still running may have had longer timeouts than the latest ones.
+        if !ended.timeout.is_zero() {
+            self.timeout = ended
+                .timeout
+                .max(self.timeout.saturating_sub(self.period()));
+        }
+        let is_next_period = now < self.period_end + self.period();
+        self.previous = if is_next_period {
+            ended
+        } else {
+            Period::default()
+        };
+        self.period_end = now + self.period();
     }
 }

@@ -33,8 +33,8 @@ type Decode<T> = fn(Value) -> Result<T, String>;
 /// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
 /// node running, and ends when the node stops.
 ///
-/// Under overload, it yields the newest requests first, and no more than its handlers finish in time.
-/// The node refuses the others before their callers time out.
+/// Under overload, it yields the newest requests first. Once most handlers finish too late, it also
+/// limits how many run at once. The node refuses the others before their callers time out.
 #[derive(Debug)]
 #[must_use = "the node serves the topic only until this is dropped"]
 pub struct Server<T = Value> {
@@ -71,7 +71,7 @@ impl<T> Server<T> {
     fn poll_capacity(&mut self, waker: &Waker) -> Poll<()> {
         loop {
             self.timer = None;
-            if self.handlers.lock().0.is_light() {
+            if self.handlers.lock().0.is_below_limit() {
                 return Poll::Ready(());
             }
             // An executor's code must not run under the lock, because it may drop a request.
@@ -112,11 +112,10 @@ impl<T> Stream for Server<T> {
             let now = self.host.clock().now();
             let time_left = query.deadline.saturating_duration_since(now);
             let taken_at = self.host.clock.convert(now);
-            self.handlers.lock().0.on_taken(query.from, time_left);
+            self.handlers.lock().0.on_taken(taken_at, time_left);
             let reply = Reply {
                 host: self.host.clone(),
                 handlers: Arc::clone(&self.handlers),
-                from: query.from,
                 taken_at,
                 token: query.token,
                 is_sent: AtomicBool::new(false),
@@ -191,7 +190,6 @@ impl<T> Request<T> {
 struct Reply {
     host: Host,
     handlers: Arc<Handlers>,
-    from: NodeId,
     taken_at: Instant,
     token: AnswerToken,
     is_sent: AtomicBool,
@@ -203,9 +201,7 @@ impl Reply {
             // The caller has given up, or learns of the failure. The handler can change neither.
             let _ = self.host.send_reply(self.token, answer);
             let mut handlers = self.handlers.lock();
-            handlers
-                .0
-                .on_finished(self.host.now(), self.from, self.taken_at);
+            handlers.0.on_finished(self.host.now(), self.taken_at);
             let server = handlers.1.take();
             drop(handlers);
             if let Some(server) = server {

@@ -204,7 +204,7 @@ impl Drop for Answers {
         let state = &mut *self.waiter.lock();
         state.requests.held_queries.remove(&self.query);
         state.router.close_query(&mut state.node, self.query);
-        state.on_slot_freed();
+        state.request_turn();
     }
 }
 

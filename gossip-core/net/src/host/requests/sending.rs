@@ -56,13 +56,6 @@ impl State {
         self.requests.waiting = waiting;
     }
 
-    /// Wakes the event loop if a request may be waiting for a slot that was just freed.
-    pub(crate) fn on_slot_freed(&mut self) {
-        if !self.requests.waiting.is_empty() {
-            self.request_turn();
-        }
-    }
-
     /// Starts a request whose lane has a free slot.
     fn start(
         &mut self,
@@ -98,7 +91,8 @@ impl State {
         }
         let id = QueryId(self.router.random_id(caller));
         self.node.cancel_query(id);
-        self.on_slot_freed();
+        // The node has a notice to send, and a slot is free.
+        self.request_turn();
     }
 }
 

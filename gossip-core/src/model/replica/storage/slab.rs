@@ -122,7 +122,7 @@ impl Slab {
     }
 
     /// The sum of [`Write::shared_hash`] over the visible writes.
-    #[cfg(any(test, feature = "std"))]
+    #[cfg(any(test, feature = "unstable-hosting"))]
     pub(crate) const fn shared_hash(&self) -> u64 {
         self.visible().shared_hash
     }

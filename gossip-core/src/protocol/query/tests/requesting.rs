@@ -17,6 +17,7 @@ use crate::context::{Outgoing, QueryOutgoing, Timer};
 use crate::model::member_log::attribute::Declared;
 use crate::model::membership::MemberState;
 use crate::protocol::query::requester::{NewQuery, NoAnswer, Report, Requester};
+use crate::protocol::query::sizes::Path;
 use crate::protocol::testing::{Context, at, context, generation, log_of};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -42,6 +43,7 @@ fn begin(
         name: key("who"),
         payload: value(""),
         timeout: 2 * SECOND,
+        path: Path::Wide,
     };
     requester.begin(&context.env, &context.members, &mut context.effects, query)
 }
@@ -333,6 +335,7 @@ fn a_long_outage_delays_the_next_retransmission_by_two_seconds_at_most() {
         name: key("who"),
         payload: value(""),
         timeout: 60 * SECOND,
+        path: Path::Wide,
     };
     let (env, members) = (&context.env, &context.members);
     requester

@@ -12,6 +12,7 @@ use crate::base::query_id::{AnswerToken, Ticket};
 use crate::protocol::query::finished::Outcome;
 use crate::protocol::query::incoming::{Access, Handled, QueryRequest, Reply};
 use crate::protocol::query::responder::Responder;
+use crate::protocol::query::sizes::Path;
 use crate::protocol::testing::{Context, address, at, context, generation};
 use crate::protocol::trust::Source;
 use crate::wire::message::FailureCause;
@@ -107,7 +108,8 @@ impl Server {
     }
 
     fn answer(&mut self, token: AnswerToken, text: &str) -> Result<Reply, CommandError> {
-        self.responder.answer(&self.context.env, token, value(text))
+        self.responder
+            .answer(&self.context.env, token, value(text), Path::Wide)
     }
 
     fn round_at(&mut self, millis: u64) {
