@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use conformance::service::{Options, Simulation};
+use conformance::service::{Options, Simulation, Spawner};
 use conformance::sim::network::{Delay, Effect, Scope};
 use conformance::testkit::{MILLI, SECOND, hosts};
 use futures_lite::StreamExt;
@@ -244,6 +244,34 @@ fn a_handler_does_not_run_ahead_of_the_delivery_of_its_answers() {
     servers.cluster.heal();
     let ended = cut_off.finish(&mut servers.cluster);
     assert!(ended.iter().all(|it| it.result.is_ok()));
+}
+
+#[test]
+#[ignore = "long"]
+fn tasks_do_not_serve_more_large_answers_than_the_link_carries() {
+    let mut servers = Servers::start(Simulation::of(2), 0);
+    let node = servers.cluster.handle(0);
+    let mut server = node.serve("load").unwrap();
+    servers.cluster.spawn(0, async move {
+        while let Some(request) = server.next().await {
+            let node = node.clone();
+            Spawner::current().spawn(async move {
+                node.sleep(20 * MILLI).await.unwrap();
+                request.reply(numbered(0, MAX_MAP_VALUE));
+            });
+        }
+    });
+    // The link carries about half of the answers.
+    servers.limit_bandwidth(12_500_000);
+    let mut callers = Callers::default();
+    for _ in 0..300 {
+        servers.request(&mut callers, (1, "load"), 4, 5 * SECOND);
+        servers.cluster.pass(42 * MILLI);
+    }
+    let ended = callers.finish(&mut servers.cluster);
+    let errors: Vec<_> = ended.into_iter().filter_map(|it| it.result.err()).collect();
+    let unknown = errors.iter().filter(|it| !it.is_retry_safe()).count();
+    assert!(errors.len() <= 150 && unknown <= 15, "{errors:?}");
 }
 
 #[test]

@@ -36,13 +36,20 @@ pub(super) struct LargeAnswer {
     pub(super) requested: Instant,
 }
 
+/// The answers of one topic.
+#[derive(Debug, Default)]
+struct Backlog {
+    /// By requester.
+    bytes: Tally<Origin>,
+    latest_size: usize,
+}
+
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct LargeAnswers {
     answers: BTreeMap<AnswerToken, LargeAnswer>,
     bytes: usize,
-    /// The bytes by topic and requester.
-    backlogs: BTreeMap<Key, Tally<Origin>>,
+    backlogs: BTreeMap<Key, Backlog>,
 }
 
 impl LargeAnswers {
@@ -54,13 +61,16 @@ impl LargeAnswers {
     pub(super) fn insert(&mut self, token: AnswerToken, answer: LargeAnswer) -> bool {
         let bytes = self.bytes.saturating_add(answer.payload.len());
         let backlog = self.backlogs.get(&answer.topic);
-        let own_bytes = backlog.map_or(0, |it| it.get(&requester(token, &answer)));
+        let own_bytes = backlog.map_or(0, |it| it.bytes.get(&requester(token, &answer)));
         if bytes.saturating_add(own_bytes) > MAX_LARGE_ANSWER_BYTES {
             return false;
         }
         self.bytes = bytes;
         let backlog = self.backlogs.entry(answer.topic.clone()).or_default();
-        backlog.add(requester(token, &answer), answer.payload.len());
+        backlog.latest_size = answer.payload.len();
+        backlog
+            .bytes
+            .add(requester(token, &answer), answer.payload.len());
         self.answers.insert(token, answer);
         true
     }
@@ -85,8 +95,10 @@ impl LargeAnswers {
         let answer = self.answers.remove(&token)?;
         self.bytes = self.bytes.saturating_sub(answer.payload.len());
         let backlog = self.backlogs.get_mut(&answer.topic)?;
-        backlog.remove(&requester(token, &answer), answer.payload.len());
-        if backlog.is_empty() {
+        backlog
+            .bytes
+            .remove(&requester(token, &answer), answer.payload.len());
+        if backlog.bytes.is_empty() {
             self.backlogs.remove(&answer.topic);
         }
         Some(answer.topic)
@@ -101,11 +113,18 @@ impl LargeAnswers {
         abandoned.map(|(token, _)| *token).collect()
     }
 
-    /// A test of whether a requester's backlog in this topic is full.
+    /// A test of whether a requester's backlog in this topic is full, given the number of answers
+    /// that handlers are about to add. Each is expected to be as large as the latest.
     #[cfg(feature = "unstable-hosting")]
-    pub(super) fn is_backlogged(&self, topic: &Key) -> impl Fn(Origin) -> bool + use<'_> {
+    pub(super) fn is_backlogged(&self, topic: &Key) -> impl Fn(Origin, usize) -> bool + use<'_> {
         let backlog = self.backlogs.get(topic);
-        move |requester| backlog.is_some_and(|it| it.get(&requester) >= MAX_ANSWER_BACKLOG_BYTES)
+        move |requester, coming| {
+            backlog.is_some_and(|backlog| {
+                let bytes = backlog.bytes.get(&requester);
+                let expected = coming.saturating_mul(backlog.latest_size);
+                bytes > 0 && bytes.saturating_add(expected) >= MAX_ANSWER_BACKLOG_BYTES
+            })
+        }
     }
 }
 

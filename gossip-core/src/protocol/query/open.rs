@@ -111,6 +111,12 @@ impl Open {
         self.requests.get_mut(&token).map(Box::as_mut)
     }
 
+    /// An upper bound on the requests of a requester and topic that the application is serving.
+    #[cfg(feature = "unstable-hosting")]
+    pub(super) fn taken(&self, requester: crate::base::identity::NodeId, topic: &Key) -> usize {
+        self.shares.taken(requester, topic)
+    }
+
     /// Adds a request if its shares allow it. Returns whether they do.
     pub(super) fn try_insert(&mut self, token: AnswerToken, request: OpenRequest) -> bool {
         if !self

@@ -370,8 +370,10 @@ impl Responder {
     /// Removes an open request, also from the queue of its topic.
     pub(super) fn remove(&mut self, token: AnswerToken) -> Option<OpenRequest> {
         let open = self.open.remove(token)?;
-        if let Stage::Queued(number) = open.stage {
-            self.topics.remove(&open.topic, number);
+        match open.stage {
+            Stage::Queued(number) => self.topics.remove(&open.topic, number),
+            Stage::Taken => self.topics.on_served(&open.topic),
+            Stage::Arriving { .. } | Stage::Emitted => {}
         }
         Some(open)
     }

@@ -72,6 +72,13 @@ impl Shares {
         true
     }
 
+    /// The taken requests of the requester, or those of the topic if they are fewer.
+    #[cfg(feature = "unstable-hosting")]
+    pub(super) fn taken(&self, requester: NodeId, topic: &Key) -> usize {
+        let taken = |share: Option<&Usage>| share.map_or(0, |it| it.open.saturating_sub(it.unread));
+        taken(self.by_requester.get(&requester)).min(taken(self.by_topic.get(topic)))
+    }
+
     pub(super) fn remove(&mut self, requester: NodeId, topic: &Key, usage: Usage) {
         self.total = self.total.minus(usage);
         subtract(&mut self.by_requester, &requester, usage);

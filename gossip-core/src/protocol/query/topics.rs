@@ -105,13 +105,14 @@ impl Topics {
         &mut self,
         now: Instant,
         topic: &Key,
-        must_wait: impl Fn(Origin) -> bool,
+        must_wait: impl Fn(Origin, bool) -> bool,
     ) -> Option<Queued> {
         let queue = self.claimed.get_mut(topic)?;
+        let is_held_back = queue.is_held_back;
         let mut candidates = queue
             .requests
             .iter()
-            .filter(|(_, it)| now < it.refuse_at && !must_wait(it.requester));
+            .filter(|(_, it)| now < it.refuse_at && !must_wait(it.requester, is_held_back));
         let Some((mut number, oldest)) = candidates.next() else {
             queue.is_held_back = !queue.requests.is_empty();
             return None;
@@ -123,6 +124,13 @@ impl Topics {
         }
         let number = *number;
         queue.requests.remove(&number)
+    }
+
+    /// Records that a handler has finished, which may make room in a backlog.
+    pub(super) fn on_served(&mut self, topic: &Key) {
+        if self.claimed.get(topic).is_some_and(|it| it.is_held_back) {
+            self.mark_due(topic.clone());
+        }
     }
 
     /// Makes the consumers of a topic look again, if it has requests.

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use super::Responder;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
+use crate::base::origin::Origin;
 use crate::base::query_id::AnswerToken;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env};
@@ -64,7 +65,12 @@ impl Responder {
         env: &Env,
         topic: &Key,
     ) -> Option<(TakenRequest, Option<Reply>)> {
-        let must_wait = self.large_answers.is_backlogged(topic);
+        let (is_backlogged, open) = (self.large_answers.is_backlogged(topic), &self.open);
+        // Otherwise, a loop that starts a task for each would take the whole queue at the first gap.
+        let must_wait = move |requester: Origin, is_held_back: bool| {
+            let serving = is_held_back.then(|| open.taken(requester.id, topic));
+            is_backlogged(requester, serving.unwrap_or(0))
+        };
         let queued = self.topics.pop(now, topic, must_wait)?;
         let request = TakenRequest {
             from: queued.token.asker,
