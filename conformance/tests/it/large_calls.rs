@@ -213,12 +213,16 @@ fn a_large_request_that_may_have_been_served_is_not_safe_to_retry() {
 
 #[test]
 fn a_call_resumes_after_a_pause_has_ended_its_flow() {
-    for (topic, size, paused) in [("echo", 300_000, 1), ("get", 4, 0)] {
+    for (topic, size, paused, after) in [
+        ("echo", 300_000, 1, 100),
+        ("echo", 300_000, 1, 300),
+        ("get", 4, 0, 300),
+    ] {
         let mut servers = Servers::start(Simulation::of(2), 300_000);
         servers.limit_bandwidth(500_000);
         let mut callers = Callers::default();
         servers.request(&mut callers, (1, topic), size, 20 * SECOND);
-        servers.cluster.pass(300 * MILLI);
+        servers.cluster.pass(after * MILLI);
         servers.cluster.pause(paused);
         servers.cluster.pass(3 * SECOND);
         servers.cluster.resume(paused);
