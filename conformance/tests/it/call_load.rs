@@ -143,9 +143,8 @@ fn a_plain_loop_with_twice_its_load_answers_in_time_and_refuses_the_rest() {
     assert_useful(&ended, &served.borrow(), 180);
 }
 
-#[test]
-#[ignore = "long"]
-fn tasks_that_only_wait_are_not_limited() {
+/// Node 0 serves `work` with a task per request, which waits for the milliseconds of its number.
+fn waiting_tasks(millis: fn(u32) -> u32) -> Simulation {
     let mut cluster = settle(Simulation::of(2).start(|_| async {}));
     let node = cluster.handle(0);
     cluster.spawn(0, async move {
@@ -153,14 +152,50 @@ fn tasks_that_only_wait_are_not_limited() {
         while let Some(request) = server.next().await {
             let node = node.clone();
             Spawner::current().spawn(async move {
-                let wait = (100 + number_of(&request.payload) % 9 * 100) * MILLI;
+                let wait = millis(number_of(&request.payload)) * MILLI;
                 node.sleep(wait).await.unwrap();
                 request.reply("done");
             });
         }
     });
+    cluster
+}
+
+#[test]
+#[ignore = "long"]
+fn tasks_that_only_wait_are_not_limited() {
+    let mut cluster = waiting_tasks(|number| 100 + number % 9 * 100);
     for call in offer_load(&mut cluster, 4000, MILLI) {
         assert!(call.result.is_ok(), "{call:?}");
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_few_stuck_tasks_delay_no_other_call() {
+    let mut cluster = waiting_tasks(|number| if number % 6 == 0 { 6000 } else { 1 });
+    for call in offer_load(&mut cluster, 4000, 4 * MILLI) {
+        assert!(call.result.is_ok() || call.number % 6 == 0, "{call:?}");
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_server_recovers_soon_after_its_tasks_were_late() {
+    let slow_again = |number| match number {
+        ..750 => 1000 + number % 9 * 400,
+        _ => 140 + number % 7 * 50,
+    };
+    let some_never_end = |number| match number {
+        ..500 if number % 2 == 0 => 1200,
+        ..500 => 50_000,
+        _ => 1,
+    };
+    for millis in [slow_again, some_never_end] {
+        // The result begins at least eight seconds after the last late task has started.
+        for call in offer_load(&mut waiting_tasks(millis), 7000, 8 * MILLI) {
+            assert!(call.result.is_ok(), "{call:?}");
+        }
     }
 }
 

@@ -250,10 +250,10 @@ fn a_handler_does_not_run_ahead_of_the_delivery_of_its_answers() {
     assert!(ended.iter().all(|it| it.result.is_ok()));
 }
 
-#[test]
-#[ignore = "long"]
-fn tasks_do_not_serve_more_large_answers_than_the_link_carries() {
-    let mut servers = Servers::start(Simulation::of(2), 0);
+/// Node 0 serves `load` with a task per request, at 100 Mbit/s. A request of five bytes has the
+/// largest answer, and any other a small one.
+fn serving_sizes_with_tasks(nodes: usize) -> Servers {
+    let mut servers = Servers::start(Simulation::of(nodes), 0);
     let node = servers.cluster.handle(0);
     let mut server = node.serve("load").unwrap();
     servers.cluster.spawn(0, async move {
@@ -261,21 +261,48 @@ fn tasks_do_not_serve_more_large_answers_than_the_link_carries() {
             let node = node.clone();
             Spawner::current().spawn(async move {
                 node.sleep(20 * MILLI).await.unwrap();
-                request.reply(numbered(0, MAX_MAP_VALUE));
+                let is_large = request.payload.len() == 5;
+                request.reply(numbered(0, if is_large { MAX_MAP_VALUE } else { 4 }));
             });
         }
     });
-    // The link carries about half of the answers.
     servers.limit_bandwidth(12_500_000);
-    let mut callers = Callers::default();
-    for _ in 0..300 {
-        servers.request(&mut callers, (1, "load"), 4, 5 * SECOND);
-        servers.cluster.pass(42 * MILLI);
+    servers
+}
+
+#[test]
+#[ignore = "long"]
+fn tasks_do_not_serve_more_large_answers_than_the_link_carries() {
+    // The link carries about half of the answers.
+    for members in [1, 12] {
+        let mut servers = serving_sizes_with_tasks(members + 1);
+        let mut callers = Callers::default();
+        for call in 0..300 {
+            let from = 1 + call % members;
+            servers.request(&mut callers, (from, "load"), 5, 5 * SECOND);
+            servers.cluster.pass(42 * MILLI);
+        }
+        let ended = callers.finish(&mut servers.cluster);
+        let errors: Vec<_> = ended.into_iter().filter_map(|it| it.result.err()).collect();
+        let unknown = errors.iter().filter(|it| !it.is_retry_safe()).count();
+        assert!(errors.len() <= 150 && unknown <= 15, "{errors:?}");
     }
-    let ended = callers.finish(&mut servers.cluster);
-    let errors: Vec<_> = ended.into_iter().filter_map(|it| it.result.err()).collect();
-    let unknown = errors.iter().filter(|it| !it.is_retry_safe()).count();
-    assert!(errors.len() <= 150 && unknown <= 15, "{errors:?}");
+}
+
+#[test]
+#[ignore = "long"]
+fn tasks_give_small_answers_between_large_ones() {
+    let mut servers = serving_sizes_with_tasks(2);
+    let mut callers = Callers::default();
+    for (calls, size, gap) in [(60, 5, 20), (30, 4, 100)] {
+        for _ in 0..calls {
+            servers.request(&mut callers, (1, "load"), size, 30 * SECOND);
+            servers.cluster.pass(gap * MILLI);
+        }
+    }
+    for call in &callers.finish(&mut servers.cluster)[60..] {
+        assert!(call.result.is_ok() && call.took < SECOND, "{:?}", call.took);
+    }
 }
 
 #[test]
@@ -322,11 +349,12 @@ fn a_small_answer_does_not_wait_for_all_large_ones_of_its_topic() {
     cluster.disturb(Scope::Everywhere, effect);
     let (to, mut callers) = (cluster.handle(0).id(), Callers::default());
     for size in [[1 << 20; 30], [4; 30]].concat() {
+        // A small request must not overtake a large one, which would then be newer.
+        cluster.pass(if size == 4 { 50 * MILLI } else { MILLI });
         callers.start(&mut cluster, 1, async move |node, _| {
             node.request(to, "get", numbered(size, 4), 30 * SECOND)
                 .await
         });
-        cluster.pass(if size == 4 { 50 * MILLI } else { MILLI });
     }
     for call in &callers.finish(&mut cluster)[30..] {
         assert!(call.result.is_ok() && call.took < 500 * MILLI, "{call:?}");

@@ -245,7 +245,7 @@ fn requests_and_parts_beyond_their_limits_are_malformed() {
         from().request([1; 6], to, 0, ""),
         from().request([1; 6], to, 0, "t").raw(&[7; 1025]),
         from().flow(1).request([1; 6], to, 0, "t"),
-        from().query_progress([1; 6], 2),
+        from().query_progress([1; 6], 3),
         from().query_progress([1; 6], 1).byte(0),
         from().flow(1).query_progress([1; 6], 1),
         from().request_part([1; 6], to, MAX, 0, ""),
@@ -265,6 +265,7 @@ fn requests_and_parts_beyond_their_limits_are_malformed() {
     let good = [
         from().request([1; 6], to, 2, "t").raw(&[7; 1024]),
         from().query_progress([1; 6], 1),
+        from().query_progress([1; 6], 2),
         request(MAX, MAX - 1).byte(7),
         answer(MAX, MAX - 1).byte(7),
     ];

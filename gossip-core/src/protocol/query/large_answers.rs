@@ -20,6 +20,10 @@ const MAX_LARGE_ANSWER_BYTES: usize = 1 << 30;
 #[cfg(feature = "unstable-hosting")]
 const MAX_ANSWER_BACKLOG_BYTES: usize = 8 << 20;
 
+/// Several requesters share the server's link, so each has at most an equal part of this.
+#[cfg(feature = "unstable-hosting")]
+const MAX_SHARED_BACKLOG_BYTES: usize = 16 << 20;
+
 /// The time without a retransmission after which a large request or answer is dropped. A requester
 /// that still waits sends one every two seconds.
 pub(super) const ABANDONMENT_TIME: Duration = Duration::from_secs(10);
@@ -122,7 +126,8 @@ impl LargeAnswers {
             backlog.is_some_and(|backlog| {
                 let bytes = backlog.bytes.get(&requester);
                 let expected = coming.saturating_mul(backlog.latest_size);
-                bytes > 0 && bytes.saturating_add(expected) >= MAX_ANSWER_BACKLOG_BYTES
+                let share = MAX_SHARED_BACKLOG_BYTES.div_ceil(backlog.bytes.len().max(1));
+                bytes > 0 && bytes.saturating_add(expected) >= share.min(MAX_ANSWER_BACKLOG_BYTES)
             })
         }
     }

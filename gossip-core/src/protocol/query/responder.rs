@@ -449,7 +449,7 @@ impl Responder {
         } else if open.is_cancelled {
             FORGOTTEN
         } else {
-            self.topics.on_large_answer(&open.topic);
+            self.topics.on_large_answer(&open.topic, token);
             let answer = LargeAnswer {
                 payload,
                 topic: open.topic,

@@ -17,6 +17,11 @@ impl<K: Ord> Tally<K> {
         self.0.get(key).copied().unwrap_or(0)
     }
 
+    #[cfg(feature = "unstable-hosting")]
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

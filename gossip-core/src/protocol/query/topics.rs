@@ -37,9 +37,9 @@ pub(super) struct Queued {
 struct Queue {
     /// By order of arrival.
     requests: BTreeMap<u64, Queued>,
-    /// Whether the newest goes first while a backlog of answers holds requests back. That changes
-    /// with each large answer.
-    is_turn_of_newest: bool,
+    /// The request that had the last turn of the oldest, while a backlog of answers holds requests
+    /// back. The newest then go first, until another one has a large answer.
+    last_oldest: Option<AnswerToken>,
     /// Whether a backlog has held back a request since the queue was last empty.
     is_held_back: bool,
 }
@@ -88,9 +88,9 @@ impl Topics {
         }
     }
 
-    pub(super) fn on_large_answer(&mut self, topic: &Key) {
+    pub(super) fn on_large_answer(&mut self, topic: &Key, token: AnswerToken) {
         if let Some(queue) = self.claimed.get_mut(topic) {
-            queue.is_turn_of_newest = !queue.is_turn_of_newest;
+            queue.last_oldest.take_if(|it| *it != token);
         }
     }
 
@@ -100,7 +100,8 @@ impl Topics {
     /// would each one after it. The newest still has its time, and the old ones are refused.
     ///
     /// Behind a backlog of large answers, the oldest and the newest take turns. Nothing shows which
-    /// request has a small answer, but one that does then waits for at most two large ones.
+    /// request has a small answer, but one that does then waits for at most two large ones, unless
+    /// newer ones are large too.
     pub(super) fn pop(
         &mut self,
         now: Instant,
@@ -118,9 +119,11 @@ impl Topics {
             return None;
         };
         let is_newest_first =
-            oldest.stale_at <= now || (queue.is_held_back && queue.is_turn_of_newest);
+            oldest.stale_at <= now || (is_held_back && queue.last_oldest.is_some());
         if is_newest_first && let Some((newest, _)) = candidates.next_back() {
             number = newest;
+        } else if is_held_back {
+            queue.last_oldest = Some(oldest.token);
         }
         let number = *number;
         queue.requests.remove(&number)

@@ -2,8 +2,9 @@
 //!
 //! A loop that starts a task for each request takes them as fast as they come. If the tasks share a
 //! slower resource, the queue moves into the application, where nothing refuses a request before it
-//! expires. Once most slow handlers outlast the timeout, the server therefore takes only as many requests
-//! as they finish in five eighths of it, and leaves the others in the node. That limit rises slowly.
+//! expires. Once most handlers outlast the timeout, the server therefore takes only as many requests
+//! as they finish in five eighths of it, and leaves the others in the node. That limit rises slowly,
+//! or as fast as the handlers do.
 //!
 //! The limit ends if no slow handler finishes. They may be waiting for requests of this very topic,
 //! which must then get through.
@@ -17,7 +18,7 @@ use gossip_core::util::part;
 const PERIODS_PER_TIMEOUT: u32 = 8;
 /// A new limit is what they finish in this many periods.
 const MAX_BACKLOG_PERIODS: usize = 5;
-/// In each further period, it rises by one in this many.
+/// In each further period, it rises by one in this many. It is kept in such parts of a handler.
 const LIMIT_PER_RISE: usize = 128;
 
 const MIN_HANDLER_LIMIT: usize = 16;
@@ -72,7 +73,8 @@ impl Load {
     }
 
     pub(super) fn is_below_limit(&self) -> bool {
-        self.limit.is_none_or(|limit| self.serving < limit)
+        self.limit
+            .is_none_or(|limit| self.serving < limit / LIMIT_PER_RISE)
     }
 
     /// If the server must take no request, the time to ask again unless a handler finishes first.
@@ -97,13 +99,16 @@ impl Load {
             return;
         }
         let ended = std::mem::take(&mut self.current);
-        if ended.late > ended.slow / 2 {
+        if ended.late > ended.finished / 2 {
             let limit = ended.finished.saturating_mul(MAX_BACKLOG_PERIODS);
-            self.limit = Some(limit.max(MIN_HANDLER_LIMIT));
+            self.limit = Some(limit.max(MIN_HANDLER_LIMIT).saturating_mul(LIMIT_PER_RISE));
             self.limited_at = now;
         } else if now - self.limited_at < self.timeout {
-            let rise = |limit: usize| limit.saturating_add(limit.div_ceil(LIMIT_PER_RISE));
-            self.limit = self.limit.map(rise);
+            let rise = |limit: usize| limit.saturating_add(limit / LIMIT_PER_RISE);
+            let sustained = ended
+                .slow
+                .saturating_mul(MAX_BACKLOG_PERIODS * LIMIT_PER_RISE);
+            self.limit = self.limit.map(|limit| rise(limit).max(sustained));
         } else {
             self.limit = None;
         }
