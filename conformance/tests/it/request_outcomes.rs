@@ -9,7 +9,7 @@ use conformance::sim::network::{Delay, Effect, Scope};
 use conformance::testkit::{MILLI, SECOND, hosts};
 use futures_lite::StreamExt;
 use gossip_core::MAX_QUERIES;
-use gossip_net::{Handle, RequestError, Value};
+use gossip_net::{Handle, RequestError, Targets, Value};
 
 type Outcome = Result<Value, RequestError>;
 
@@ -109,14 +109,20 @@ fn a_restarted_server_does_not_serve_a_request_again() {
 
 #[test]
 fn a_restarted_server_does_not_serve_a_request_of_a_caller_that_has_missed_the_restart() {
-    let mut pair = Pair::among(Simulation::of(3).seeds([2]), |_| None);
-    pair.request(60 * SECOND);
-    pair.cluster.pass(10 * MILLI);
-    pair.cluster.disturb(Scope::To(hosts([1])), Effect::Cut);
-    pair.cluster.restart(0);
-    pair.cluster.pass(4 * SECOND);
-    assert!(pair.cluster.handle(0).readiness().has_joined());
-    assert_eq!(pair.served(), [0]);
+    for (is_group, served) in [(false, 1), (true, 2)] {
+        let mut pair = Pair::among(Simulation::of(3).seeds([2]), |_| None);
+        let client = pair.cluster.handle(1);
+        let _answers = is_group.then(|| client.query(Targets::All, "work", "0", 60 * SECOND));
+        if !is_group {
+            pair.request(60 * SECOND);
+        }
+        pair.cluster.pass(10 * MILLI);
+        pair.cluster.disturb(Scope::To(hosts([1])), Effect::Cut);
+        pair.cluster.restart(0);
+        pair.cluster.pass(4 * SECOND);
+        assert!(pair.cluster.handle(0).readiness().has_joined());
+        assert_eq!(pair.served(), vec![0; served]);
+    }
 }
 
 #[test]

@@ -80,8 +80,8 @@ pub(crate) enum Message {
     MapRuns,
     /// A path MTU probe, padded with zeros. The response is a pong.
     PathProbe { token: u32 },
-    /// A query, to be answered with `ticket` within `left` milliseconds, for a member that does not
-    /// know `Request`. The topic and payload follow.
+    /// A query, to be answered with `ticket` within `left` milliseconds, that names no generation.
+    /// The topic and payload follow.
     Ask { ticket: Ticket, left: u16 },
     /// An answer to a query. The payload follows. An empty answer has a short form, which is only
     /// its [`Ticket`].

@@ -52,17 +52,20 @@ fn long_datagrams_that_short_ones_have_overtaken_are_accepted_once() {
 #[test]
 #[cfg(feature = "queries")]
 fn a_long_query_is_accepted_only_within_the_window() {
-    let (mut reader, queue) = overtaken(Command::Query {
-        id: crate::QueryId(1),
-        targets: crate::Targets::All,
-        name: Key::new("q").unwrap(),
-        payload: Value::new([7; 200]).unwrap(),
-        timeout: Duration::from_millis(20),
-    });
-    for datagram in &queue {
-        reader.handle_datagram(at(7500), address(1), datagram);
+    let reader_only = crate::Targets::Members([encrypted_pair()[1].id()].into());
+    for targets in [crate::Targets::All, reader_only] {
+        let (mut reader, queue) = overtaken(Command::Query {
+            id: crate::QueryId(1),
+            targets,
+            name: Key::new("q").unwrap(),
+            payload: Value::new([7; 200]).unwrap(),
+            timeout: Duration::from_millis(20),
+        });
+        for datagram in &queue {
+            reader.handle_datagram(at(7500), address(1), datagram);
+        }
+        assert_eq!(reader.metrics().dropped.replayed, 1);
     }
-    assert_eq!(reader.metrics().dropped.replayed, 1);
 }
 
 /// A short datagram that needs no response, after `skipped` datagrams to other receivers.

@@ -19,6 +19,7 @@ pub(in super::super) struct Transmission<'a> {
     pub(in super::super) payload: &'a Value,
     form: Form,
     wants_receipt: bool,
+    is_repeated: bool,
     target: &'a Record,
 }
 
@@ -36,7 +37,9 @@ impl<'a> Transmission<'a> {
             Form::Single if self.wants_receipt => Wanted::ReceiptAndAnswer,
             Form::Single => Wanted::AnyAnswer,
         };
-        let message = if self.target.advertised().is_some_and(knows_requests) {
+        // No earlier process can have served a first transmission, and `Ask` is five bytes shorter.
+        let needs_head = self.form != Form::Group || self.is_repeated;
+        let message = if needs_head && self.target.advertised().is_some_and(knows_requests) {
             Message::Request { head, wanted }
         } else {
             Message::Ask {
@@ -89,6 +92,7 @@ impl Requester {
             payload: &query.payload,
             form: query.form,
             wants_receipt: needs_slot || is_repeated,
+            is_repeated,
             target: record,
         })
     }
