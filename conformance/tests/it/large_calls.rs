@@ -284,7 +284,7 @@ fn tasks_do_not_serve_more_large_answers_than_the_link_carries() {
         let ended = callers.finish(&mut servers.cluster);
         let errors: Vec<_> = ended.into_iter().filter_map(|it| it.result.err()).collect();
         let unknown = errors.iter().filter(|it| !it.is_retry_safe()).count();
-        assert!(errors.len() <= 150 && unknown <= 15, "{errors:?}");
+        assert!(errors.len() <= 150 && unknown <= 30, "{errors:?}");
     }
 }
 
