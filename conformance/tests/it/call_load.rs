@@ -173,9 +173,12 @@ fn tasks_that_only_wait_are_not_limited() {
 #[test]
 #[ignore = "long"]
 fn a_few_stuck_tasks_delay_no_other_call() {
-    let mut cluster = waiting_tasks(|number| if number % 6 == 0 { 6000 } else { 1 });
+    let mut cluster = waiting_tasks(|number| if number.is_multiple_of(6) { 6000 } else { 1 });
     for call in offer_load(&mut cluster, 4000, 4 * MILLI) {
-        assert!(call.result.is_ok() || call.number % 6 == 0, "{call:?}");
+        assert!(
+            call.result.is_ok() || call.number.is_multiple_of(6),
+            "{call:?}"
+        );
     }
 }
 
@@ -187,7 +190,7 @@ fn a_server_recovers_soon_after_its_tasks_were_late() {
         _ => 140 + number % 7 * 50,
     };
     let some_never_end = |number| match number {
-        ..500 if number % 2 == 0 => 1200,
+        ..500 if number.is_multiple_of(2) => 1200,
         ..500 => 50_000,
         _ => 1,
     };
