@@ -189,7 +189,7 @@ fn a_server_recovers_soon_after_its_tasks_were_late() {
         ..750 => 1000 + number % 9 * 400,
         _ => 140 + number % 7 * 50,
     };
-    let some_never_end = |number| match number {
+    let some_never_end = |number: u32| match number {
         ..500 if number.is_multiple_of(2) => 1200,
         ..500 => 50_000,
         _ => 1,
