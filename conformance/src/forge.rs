@@ -53,6 +53,8 @@ pub mod message {
     pub const REQUEST_PART: u8 = 22;
     /// A part of a large answer.
     pub(crate) const ANSWER_PART: u8 = 23;
+    /// A `REQUEST` of a query to several members.
+    pub const GROUP_REQUEST: u8 = 24;
 }
 
 /// The kinds of items in exchanges and pushes, in the order in which the core declares them.
@@ -237,9 +239,9 @@ impl Body {
     }
 
     fn request_head(self, ticket: [u8; TICKET], to: Known) -> Self {
-        let [a, b, c, d, ..] = to.generation.to_le_bytes();
+        let [a, b, c, ..] = (to.generation % 16_777_213).to_le_bytes();
         let left_ms = 60_000_u16.to_le_bytes();
-        self.raw(&ticket).raw(&left_ms).raw(&[a, b, c, d])
+        self.raw(&ticket).raw(&left_ms).raw(&[a, b, c])
     }
 
     fn span(self, size: u32, offset: u32) -> Self {

@@ -424,7 +424,7 @@ fn a_node_at_a_reused_address_joins_only_the_cluster_of_its_seeds() {
     }
 }
 
-/// An owner that hands a key over and then deletes it must not be told to send it to itself.
+/// An owner that hands a key over and then deletes it must not appear as its new owner.
 #[test]
 fn a_raised_generation_moves_no_keys() {
     let mut cluster = Loopback::formed(3, |_| {});

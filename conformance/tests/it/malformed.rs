@@ -31,10 +31,11 @@ fn sample_datagrams(number: usize, grain: usize) -> (Loopback, Vec<Vec<u8>>) {
             Command::send_acked(MessageId(1), to, topic, Value::default(), SECOND),
         );
         // Nothing answers these, so the large one is also polled.
-        for (id, size) in [(1, 10), (2, 1500)] {
+        let one = Targets::Members(vec![to]);
+        for (id, targets, size) in [(1, one.clone(), 10), (2, one, 1500), (3, Targets::All, 10)] {
             let query = Command::Query {
                 id: QueryId(id),
-                targets: Targets::Members(vec![to]),
+                targets,
                 name: Key::new("t").unwrap(),
                 payload: Value::new(vec![7; size]).unwrap(),
                 timeout: SECOND,
@@ -71,6 +72,7 @@ fn sample_datagrams(number: usize, grain: usize) -> (Loopback, Vec<Vec<u8>>) {
         message::REQUEST,
         message::QUERY_PROGRESS,
         message::REQUEST_PART,
+        message::GROUP_REQUEST,
     ];
     assert_eq!(seen, BTreeSet::from(expected));
     (cluster, kinds)

@@ -126,6 +126,20 @@ fn a_restarted_server_does_not_serve_a_request_of_a_caller_that_has_missed_the_r
 }
 
 #[test]
+fn a_restarted_server_does_not_serve_a_query_that_was_meant_for_its_earlier_process() {
+    let mut pair = Pair::among(Simulation::of(3).seeds([2]), |_| None);
+    let late = Effect::Delay(Delay::uniform(3 * SECOND, 3 * SECOND));
+    pair.cluster
+        .disturb(Scope::Between(hosts([1]), hosts([0])), late);
+    let client = pair.cluster.handle(1);
+    let _answers = client.query(Targets::All, "work", "0", 60 * SECOND);
+    pair.cluster.pass(10 * MILLI);
+    pair.cluster.restart(0);
+    pair.cluster.pass(5 * SECOND);
+    assert_eq!(pair.served(), [0], "only node 2 serves it");
+}
+
+#[test]
 fn a_crash_leaves_only_the_sent_requests_in_doubt() {
     let mut pair = Pair::new(|_| None);
     // Without receipts, the last request finds no slot.

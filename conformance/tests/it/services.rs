@@ -7,11 +7,14 @@ use std::rc::Rc;
 
 use conformance::service::Simulation;
 use conformance::sim::Durability;
-use conformance::testkit::{MILLI, SECOND};
+use conformance::sim::network::{Delay, Effect, Scope};
+use conformance::testkit::{MILLI, SECOND, hosts};
 use futures_lite::StreamExt;
 use gossip_net::{
     Handle, MemberFilter, Placement, RequestError, SendError, Targets, Value, WriteError,
 };
+
+use crate::callers::Callers;
 
 /// Answers with its name, after a warm-up of three seconds.
 async fn serve(node: Handle) {
@@ -82,6 +85,40 @@ fn no_call_fails_while_a_server_leaves() {
         leaving.leave().unwrap();
     });
     assert!(load(&mut cluster, 300).keys().eq(["n0", "n1", "n2"]));
+}
+
+#[test]
+fn no_call_of_a_distant_caller_fails_while_a_server_leaves() {
+    let mut cluster = Simulation::of(3).start(serve);
+    // The caller's estimate of the RTT is that of the near server.
+    let delay = Effect::Delay(Delay::uniform(200 * MILLI, 200 * MILLI));
+    cluster.disturb(Scope::Across(hosts([2])), delay);
+    cluster.pass(30 * SECOND);
+    // The server is idle when it leaves, and so does not drain.
+    assert!(load(&mut cluster, 100).keys().eq(["n0", "n1", "n2"]));
+    cluster.handle(2).leave().unwrap();
+    let outcomes = load(&mut cluster, 100);
+    assert!(outcomes.keys().eq(["n0", "n1"]), "{outcomes:?}");
+}
+
+#[test]
+fn no_call_fails_if_its_caller_was_paused_while_a_server_left() {
+    let mut cluster = Simulation::of(3).start(serve);
+    cluster.pass(20 * SECOND);
+    assert!(call(&mut cluster, "name", "").is_ok());
+    let mut callers = Callers::default();
+    cluster.pause(0);
+    for _ in 0..200 {
+        callers.start(&mut cluster, 0, async |node, number| {
+            node.call("name", number.to_string(), "", SECOND).await
+        });
+    }
+    cluster.handle(2).leave().unwrap();
+    cluster.pass(2 * SECOND);
+    cluster.resume(0);
+    for call in callers.finish(&mut cluster) {
+        assert!(call.result.is_ok(), "{call:?}");
+    }
 }
 
 #[test]

@@ -124,6 +124,7 @@ impl Node {
             // These are retransmitted anyway.
             Message::Ask { .. }
             | Message::Request { .. }
+            | Message::GroupRequest { .. }
             | Message::QueryProgress { .. }
             | Message::RequestPart { .. }
             | Message::AnswerPart { .. }
@@ -200,7 +201,7 @@ impl Node {
         let previous = replay_window.latest();
         let is_whole_query = matches!(
             datagram.message,
-            Message::Ask { .. } | Message::Request { .. }
+            Message::Ask { .. } | Message::Request { .. } | Message::GroupRequest { .. }
         );
         let arrival = match replay_window.is_new() && may_be_forgotten {
             true => Arrival::Leap,

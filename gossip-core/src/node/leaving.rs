@@ -127,6 +127,16 @@ impl Node {
         if self.direct.sender.has_pending() && departure.waits_for_applications(&self.env) {
             return None;
         }
+        // `Left` would overtake the refusals.
+        #[cfg(feature = "unstable-hosting")]
+        if self
+            .queries
+            .responder
+            .expects_requests(&self.env, departure.began)
+            && departure.waits_for_applications(&self.env)
+        {
+            return None;
+        }
         let progress = |holding: Option<Holding<'_>>| {
             holding.map_or(Progress::Confirmed, |holding| {
                 departure.progress(&self.env, &self.members, &self.local.arrivals, holding)

@@ -84,8 +84,7 @@ impl Node {
         let is_sending = self.channel.is_pushing()
             || self.direct.sender.has_pending()
             || responder.is_sending_answers();
-        // Callers that have not learned of the leave need a refusal to turn to the next owner.
-        let is_refusing = responder.expects_requests(&self.env) && departure.is_recent(&self.env);
+        let is_refusing = responder.expects_requests(&self.env, departure.began);
         let is_pending = unconfirmed.map || unconfirmed.broadcasts || is_sending || is_refusing;
         if is_pending && self.env.now < deadline {
             None

@@ -237,6 +237,7 @@ impl Node {
             Message::Padding | Message::Flow(_) => {}
             Message::Ask { .. }
             | Message::Request { .. }
+            | Message::GroupRequest { .. }
             | Message::QueryProgress { .. }
             | Message::RequestPart { .. }
             | Message::AnswerPart { .. }
@@ -311,6 +312,7 @@ impl Node {
             | Message::FlowAck(_) => count(&mut effects.metrics.dropped.own),
             Message::Ask { .. }
             | Message::Request { .. }
+            | Message::GroupRequest { .. }
             | Message::QueryProgress { .. }
             | Message::RequestPart { .. }
             | Message::AnswerPart { .. }
@@ -382,6 +384,7 @@ pub(super) const fn sign_of(datagram: &Datagram<'_>) -> Sign {
         | Message::Direct(_)
         | Message::Ask { .. }
         | Message::Request { .. }
+        | Message::GroupRequest { .. }
         | Message::RequestPart { .. } => Sign::Data,
         Message::Exchange(_) | Message::NameClaim { .. } | Message::MapPull | Message::MapWant => {
             Sign::Unsolicited

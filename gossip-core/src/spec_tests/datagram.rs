@@ -91,6 +91,7 @@ fn body_of(body: &[u8]) -> Vec<Part> {
         Message::PathProbe { .. } => parts.push(head("zeros", Part::raw("zeros", rest))),
         Message::Ask { .. }
         | Message::Request { .. }
+        | Message::GroupRequest { .. }
         | Message::RequestPart { .. }
         | Message::Direct(DirectHead::Data { .. }) => {
             let (name, payload) = codec::take::<&str>(rest).unwrap();

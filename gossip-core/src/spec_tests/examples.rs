@@ -403,6 +403,15 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
             ),
         ),
         (
+            "group-request",
+            from_a(
+                Message::GroupRequest {
+                    head: request_head(ticket),
+                },
+                &[encoded(&"load"), b"1m".into()],
+            ),
+        ),
+        (
             "answer",
             from_a(Message::Answer { ticket }, &[b"0.25".into()]),
         ),

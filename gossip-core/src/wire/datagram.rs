@@ -211,6 +211,7 @@ impl<'a> Datagram<'a> {
             Message::PathProbe { .. } => rest.iter().all(|byte| *byte == 0).then_some(nothing),
             Message::Ask { .. }
             | Message::Request { .. }
+            | Message::GroupRequest { .. }
             | Message::Direct(DirectHead::Data { .. }) => read_query(rest).map(|_| nothing),
             Message::RequestPart { span, .. } => {
                 (HAS_MAP && read_part(span, rest).is_some()).then_some(nothing)

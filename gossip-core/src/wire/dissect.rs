@@ -195,7 +195,10 @@ impl<'a> Dissection<'a> {
             | Message::FlowAck(_) => {
                 body.extend(items.bytes());
             }
-            Message::Ask { .. } | Message::Request { .. } | Message::Direct(_) => {
+            Message::Ask { .. }
+            | Message::Request { .. }
+            | Message::GroupRequest { .. }
+            | Message::Direct(_) => {
                 if let Some((name, payload)) = read_query(items.bytes()) {
                     codec::append(&mut body, &name.as_str());
                     body.extend(payload);

@@ -110,6 +110,8 @@ pub(crate) enum Message {
     RequestPart { head: RequestHead, span: Span },
     /// A part of a large answer. Its bytes follow.
     AnswerPart { ticket: Ticket, span: Span },
+    /// A `Request` whose answer must fit one datagram. The topic and payload follow.
+    GroupRequest { head: RequestHead },
 }
 
 /// The reason for a [`Message::QueryFailure`].
@@ -132,7 +134,7 @@ pub(super) const fn is_known(kind: u8) -> bool {
     match kind {
         1..=5 | 10 => true,
         6..=9 | 16..=18 => HAS_MAP,
-        11..=13 | 19..=21 => cfg!(feature = "queries"),
+        11..=13 | 19..=21 | 24 => cfg!(feature = "queries"),
         22 | 23 => HAS_MAP && cfg!(feature = "queries"),
         14 => cfg!(feature = "messages"),
         15 => cfg!(feature = "broadcast-channel"),
@@ -460,6 +462,7 @@ mod tests {
             | Message::QueryRefusal { .. }
             | Message::QueryFailure { .. }
             | Message::Request { .. }
+            | Message::GroupRequest { .. }
             | Message::QueryProgress { .. } => cfg!(feature = "queries"),
             Message::RequestPart { .. } | Message::AnswerPart { .. } => {
                 HAS_MAP && cfg!(feature = "queries")

@@ -6,16 +6,20 @@ use crate::base::codec;
 use crate::base::key_value::{Key, MAX_MAP_VALUE};
 use crate::base::query_id::Ticket;
 
-/// The lower four bytes of the generation that a request is meant for. They differ between
-/// incarnations, as in a [`Hint`](super::message::Hint).
+/// A hash of the generation that a request is meant for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct GenerationTag(pub(crate) [u8; 4]);
+pub(crate) struct GenerationTag(pub(crate) [u8; 3]);
 
 #[cfg(feature = "queries")]
 impl GenerationTag {
+    /// The largest prime below 2²⁴. Unlike the lower bits, a remainder of it also separates two
+    /// processes that have the same random bytes, and start a round number of seconds apart.
+    const MODULUS: u64 = 16_777_213;
+
     pub(crate) const fn of(generation: crate::base::identity::Generation) -> Self {
-        let [a, b, c, d, ..] = generation.stamp().to_bits().to_le_bytes();
-        Self([a, b, c, d])
+        let remainder = generation.stamp().to_bits().rem_euclid(Self::MODULUS);
+        let [a, b, c, ..] = remainder.to_le_bytes();
+        Self([a, b, c])
     }
 }
 

@@ -447,7 +447,7 @@ pub(crate) const VOLUME: &str = "\
 Three nodes run each workload at 10,000 operations a second. The network loses 1% of the datagrams, \
 duplicates 1% and delays 2% by up to 30 ms. About twice a minute, a node crashes, is replaced or is \
 partitioned, or one link is cut. Every result is compared with the guarantees, and no operation may \
-fail between the faults, except the calls to a topic that is overloaded on purpose.
+fail between the faults, except the calls to a topic that the workload overloads.
 
 Each workload prints the command that replays it, what it counted, and a line that starts with \
 FAILED for each rule that was broken. The exit code is then 1.";

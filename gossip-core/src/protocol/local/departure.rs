@@ -60,7 +60,7 @@ pub(crate) struct Holding<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Departure {
     pub(crate) stage: LeaveStage,
-    pub(super) began: Instant,
+    pub(crate) began: Instant,
     /// Whether the node had joined its cluster, or was entitled to start one.
     pub(crate) knows_cluster: bool,
     /// Until when a node that was still joining waits for its seeds.
@@ -82,12 +82,6 @@ impl Departure {
     #[cfg(feature = "unstable-hosting")]
     pub(crate) fn awaits_seeds(&self, env: &Env) -> bool {
         !self.knows_cluster && env.now < self.joins_until
-    }
-
-    /// Whether the leave began less than one step ago, so that members may not know of it.
-    #[cfg(feature = "unstable-hosting")]
-    pub(crate) fn is_recent(&self, env: &Env) -> bool {
-        env.now - self.began < part(env.config.interval, 4)
     }
 
     /// Decides whether draining goes on (rule N5c). It outlasts the work by one step, in which the

@@ -51,7 +51,7 @@ impl Ages {
                 wait = Duration::from_millis(excess_ms.saturating_sub(drift_ms));
             }
         }
-        // The requester's clock may have stood still, while its host was asleep.
+        // The requester's clock may have paused while its host was suspended.
         wait = wait.min(max_wait);
         let clock = RequesterClock {
             generation: requester.generation,

@@ -35,9 +35,9 @@ impl<'a> QueryRequest<'a> {
     pub(super) fn read(message: Message, body: &'a [u8], waited: Duration) -> Option<Self> {
         let (ticket, left, target) = match message {
             Message::Ask { ticket, left } => (ticket, left, None),
-            Message::Request { head, .. } | Message::RequestPart { head, .. } => {
-                (head.ticket, head.left, Some(head.target))
-            }
+            Message::Request { head, .. }
+            | Message::GroupRequest { head }
+            | Message::RequestPart { head, .. } => (head.ticket, head.left, Some(head.target)),
             _ => return None,
         };
         let (wanted, span) = match message {

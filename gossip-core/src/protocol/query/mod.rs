@@ -29,6 +29,7 @@
 
 mod ages;
 mod assembly;
+mod backlog;
 mod budgets;
 mod deferred;
 pub(crate) mod diagnostic;
@@ -205,7 +206,7 @@ impl Queries {
 
     /// Encodes a request or a response. `None` if it is obsolete or does not fit.
     pub(crate) fn write_message(
-        &self,
+        &mut self,
         now: Instant,
         env: &Env,
         members: &Members,
@@ -227,6 +228,9 @@ impl Queries {
                 let (head, buffer) = Encoder::split(space, sender, message)?;
                 let mut writer = Writer::new(buffer);
                 let fits = writer.put(&request.topic.as_str()) && writer.append(payload);
+                if fits && !matches!(message, Message::RequestPart { .. }) {
+                    self.requester.on_sent(ticket);
+                }
                 return fits.then(|| head.saturating_add(writer.len()));
             }
             QueryOutgoing::Cancel { to, ticket } => {

@@ -15,7 +15,7 @@ use crate::wire::message::Message;
 const ANSWER_PART_HEADER_BYTES: usize = SENDER_BYTES + 1 + TICKET_BYTES + 8;
 /// The same for a request, without the text of its topic. It adds the time that is left, the target
 /// and the topic's length.
-const REQUEST_PART_HEADER_BYTES: usize = ANSWER_PART_HEADER_BYTES + 2 + 4 + 1;
+const REQUEST_PART_HEADER_BYTES: usize = ANSWER_PART_HEADER_BYTES + 2 + 3 + 1;
 
 impl Queries {
     /// Describes a payload to its flow. `None` if it is no longer to be sent.
@@ -61,7 +61,7 @@ impl Queries {
                 let message = Message::RequestPart { head, span };
                 let len = write(buffer, message, Some(request.topic), request.payload, part)?;
                 if span.offset.saturating_add(part.len) == span.size {
-                    self.requester.on_last_part_sent(ticket);
+                    self.requester.on_sent(ticket);
                 }
                 Some(len)
             }
@@ -74,11 +74,11 @@ impl Queries {
     }
 
     /// Frees an answer of which the requester has acknowledged every part.
-    pub(crate) fn on_delivered(&mut self, peer: Origin, id: PayloadId) {
+    pub(crate) fn on_delivered(&mut self, now: Instant, peer: Origin, id: PayloadId) {
         if let PayloadId::Answer(ticket) = id {
             let asker = peer.id;
             self.responder
-                .drop_large_answer(AnswerToken { asker, ticket });
+                .drop_large_answer(now, AnswerToken { asker, ticket });
         }
     }
 }

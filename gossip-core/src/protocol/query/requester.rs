@@ -9,6 +9,7 @@
 //!   the handler's own requests never wait for it (rule Q12).
 //! - Starting, answering and ending a request take O(log n) for n open ones.
 
+mod responses;
 mod transmission;
 
 use alloc::boxed::Box;
@@ -36,10 +37,6 @@ use crate::base::query_id::{PayloadId, QueryId, Targets, Ticket};
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, Receiver, Timer};
 use crate::model::membership::{MemberState, Record, Table};
-use crate::wire::request::Span;
-
-/// The maximum total size of the large answers that have begun to arrive. A flow sends two at a time.
-const MAX_ARRIVING_ANSWER_BYTES: usize = 256 << 20;
 
 /// A smaller step of the wall clock is the rounding of its readings, not a sleep of the host.
 const MIN_SLEEP: Duration = Duration::from_millis(10);
@@ -89,7 +86,7 @@ pub enum NoAnswer {
     NotUp,
     /// It has refused the request, and will never serve it.
     Refused,
-    /// Not all of the large request was sent, so it cannot be served.
+    /// The request, or a part of it, was never sent, so it cannot be served.
     #[cfg(feature = "unstable-hosting")]
     Unsent,
     /// Its answer has not arrived in time.
@@ -113,6 +110,8 @@ struct Query {
     /// `None` once the target has taken the request.
     slots: Option<Slots>,
     form: Form,
+    /// Whether a whole request has left this node, so that it may be served.
+    is_sent: bool,
     /// A large answer that is arriving.
     answer: Option<Box<Assembly>>,
     time: TicketTime,
@@ -120,6 +119,7 @@ struct Query {
     generation: Generation,
     name: Key,
     payload: Value,
+    began: Instant,
     until: Instant,
     /// [`Requester::slept`] when the query began.
     slept: Duration,
@@ -136,8 +136,8 @@ enum Form {
     Group,
     /// It names one member, whose answer may have any size.
     Single,
-    /// The same, and the request travels in parts. `is_sent` is whether all have left.
-    Large { is_sent: bool },
+    /// The same, and the request travels in parts.
+    Large,
 }
 
 #[derive(Debug)]
@@ -181,7 +181,7 @@ impl NewQuery<'_> {
         } else if self.path == Path::Wide && fits_datagram(env, Some(&self.name), &self.payload) {
             Form::Single
         } else {
-            Form::Large { is_sent: false }
+            Form::Large
         }
     }
 
@@ -232,6 +232,7 @@ impl Requester {
         let mut targets = SmallVec::with_capacity(ids.len());
         let mut awaited = 0_usize;
         let mut form = query.form(env);
+        let mut is_sent = false;
         for (id, number) in ids.into_iter().zip(first..) {
             let mut state = TargetState::Missing(NoAnswer::NotUp);
             // Only a host may ask its own node, and delivers that request itself.
@@ -245,6 +246,7 @@ impl Requester {
                 };
                 if is_own {
                     form = Form::Single;
+                    is_sent = true;
                 } else {
                     self.schedule.insert(attempt);
                 }
@@ -266,11 +268,13 @@ impl Requester {
             report: query.report,
             slots: Some(slots),
             form,
+            is_sent,
             answer: None,
             time: self.tickets.time(env),
             generation: env.generation,
             name: query.name,
             payload: query.payload,
+            began: env.now,
             until,
             slept: self.slept,
             targets,
@@ -337,10 +341,12 @@ impl Requester {
             return;
         };
         // A leaving member is given up only now, because its announcement can overtake its answer
-        // or its refusal.
+        // or its refusal. A host's call needs that to move on, also if it is lost or comes from afar.
         let record = target.live_record(&members.table);
-        let is_answering = query.answer.is_some();
-        let Some(record) = record.filter(|it| is_answering || !has_stopped_serving(it)) else {
+        let is_sent_call = query.is_sent && query.report != Report::Events;
+        let is_recent = is_sent_call && env.now - query.began < env.config.interval;
+        let may_respond = is_recent || query.answer.is_some();
+        let Some(record) = record.filter(|it| may_respond || !has_stopped_serving(it)) else {
             let reason = target.reason_if_gone();
             return self.give_up(effects, position, reason);
         };
@@ -357,7 +363,7 @@ impl Requester {
         self.schedule.insert(attempt);
         let ticket = self.tickets.ticket(query.time, attempt.number);
         // Later attempts of a large request only ask for its state.
-        let message = if attempt.times == 1 && matches!(query.form, Form::Large { .. }) {
+        let message = if attempt.times == 1 && query.form == Form::Large {
             QueryOutgoing::Parts {
                 to: Receiver::Member(target.id),
                 id: PayloadId::Request(ticket),
@@ -397,178 +403,6 @@ impl Requester {
             id: target.id,
             generation: target.generation?,
         })
-    }
-
-    /// The request that has this ticket, if it went to this member and has no answer yet.
-    fn find_unanswered(&self, from: NodeId, ticket: Ticket) -> Option<(Position, &Query, &Target)> {
-        self.find(ticket)
-            .filter(|(_, _, target)| target.id == from && target.state != TargetState::Answered)
-    }
-
-    /// Handles an answer of one datagram.
-    pub(crate) fn on_answer(
-        &mut self,
-        env: &Env,
-        effects: &mut Effects,
-        from: NodeId,
-        ticket: Ticket,
-        payload: &[u8],
-    ) {
-        let Some((position, query, target)) = self.find_unanswered(from, ticket) else {
-            return;
-        };
-        let Ok(payload) = Value::new(payload) else {
-            return;
-        };
-        // The time of a transfer says nothing about that of other requests.
-        if let TargetState::Awaited(attempt) = target.state
-            && !matches!(query.form, Form::Large { .. })
-        {
-            self.schedule.on_answer(env.now, &attempt);
-        }
-        self.report_answer(effects, position, from, payload);
-    }
-
-    /// Handles a part of a large answer.
-    pub(super) fn on_answer_part(
-        &mut self,
-        effects: &mut Effects,
-        from: NodeId,
-        ticket: Ticket,
-        span: Span,
-        part: &[u8],
-    ) -> Option<()> {
-        let Some((position, ..)) = self.find_unanswered(from, ticket) else {
-            // The request has timed out, or the notice of its cancellation was lost.
-            effects.send(Outgoing::Query(QueryOutgoing::Cancel { to: from, ticket }));
-            return None;
-        };
-        let query = self.open.queries.get_mut(&position.query)?;
-        if query.form == Form::Group {
-            return None;
-        }
-        let (size, _) = span.locate(part.len())?;
-        if query.answer.is_none() {
-            let bytes = self.open.answer_bytes.saturating_add(size);
-            if bytes > MAX_ARRIVING_ANSWER_BYTES {
-                self.give_up(effects, position, NoAnswer::AnswerLost);
-                return None;
-            }
-            self.open.answer_bytes = bytes;
-            query.answer = Some(Box::new(Assembly::new(size)));
-        }
-        let payload = query.answer.as_mut()?.add(span, part)?;
-        self.report_answer(effects, position, from, payload);
-        Some(())
-    }
-
-    /// Handles the answer to a request of this node to itself.
-    pub(super) fn on_whole_answer(
-        &mut self,
-        effects: &mut Effects,
-        from: NodeId,
-        ticket: Ticket,
-        payload: Value,
-    ) {
-        if let Some((position, ..)) = self.find_unanswered(from, ticket) {
-            self.report_answer(effects, position, from, payload);
-        }
-    }
-
-    fn report_answer(
-        &mut self,
-        effects: &mut Effects,
-        position: Position,
-        from: NodeId,
-        payload: Value,
-    ) {
-        let Some(query) = self.open.queries.get(&position.query) else {
-            return;
-        };
-        match query.report {
-            Report::Events => effects.emit(Event::Answer {
-                query: query.id,
-                from,
-                payload,
-            }),
-            #[cfg(feature = "unstable-hosting")]
-            Report::Result => {
-                let result = (query.id, Ok(payload));
-                self.open.results.push_back(result);
-            }
-        }
-        self.settle_target(effects, position, TargetState::Answered);
-    }
-
-    /// Frees the slot of a host's request that the target's application has taken (rule Q12).
-    pub(super) fn on_taken(&mut self, from: Origin, ticket: Ticket) {
-        let Some((position, ..)) = self.find_unanswered(from.id, ticket) else {
-            return;
-        };
-        let Some(query) = self.open.queries.get_mut(&position.query) else {
-            return;
-        };
-        if query.report == Report::Events {
-            return;
-        }
-        let Some(slots) = query.slots.take() else {
-            return;
-        };
-        self.open.budgets.free(&slots);
-        // A request to this node itself has not been sent, and is not in the schedule.
-        if let Some(target) = query.targets.get_mut(position.index)
-            && let TargetState::Awaited(attempt) = &mut target.state
-            && attempt.times > 0
-        {
-            self.schedule.remove(attempt);
-            attempt.lane = Lane::Taken;
-            self.schedule.insert(*attempt);
-        }
-    }
-
-    /// Sends a large request again, because its target lacks parts. That has no effect while its flow
-    /// still delivers it.
-    pub(super) fn on_incomplete(
-        &self,
-        effects: &mut Effects,
-        from: Origin,
-        to: Receiver,
-        ticket: Ticket,
-    ) {
-        if let Some((_, query, target)) = self.find_unanswered(from.id, ticket)
-            && matches!(query.form, Form::Large { .. })
-            && query.slots.is_some()
-            && target.generation == Some(from.generation)
-        {
-            let id = PayloadId::Request(ticket);
-            effects.send(Outgoing::Query(QueryOutgoing::Parts { to, id }));
-        }
-    }
-
-    /// Handles a target's notice that it will not answer, and stops waiting for it (rule Q7).
-    pub(crate) fn on_no_answer(
-        &mut self,
-        effects: &mut Effects,
-        from: Origin,
-        ticket: Ticket,
-        mut reason: NoAnswer,
-    ) {
-        let Some((position, query, target)) = self.find(ticket) else {
-            return;
-        };
-        if !matches!(target.state, TargetState::Awaited(_)) || target.id != from.id {
-            return;
-        }
-        if target.generation.is_some_and(|it| it != from.generation) {
-            reason = NoAnswer::MemberLost;
-        }
-        if reason == NoAnswer::Refused && query.report == Report::Events {
-            effects.emit(Event::QueryRefused {
-                query: query.id,
-                from: from.id,
-            });
-        }
-        self.give_up(effects, position, reason);
     }
 
     /// Stops waiting for targets that are gone. Checks only `one` if given, otherwise all.
@@ -662,7 +496,7 @@ impl Requester {
             #[cfg(feature = "unstable-hosting")]
             Report::Result => {
                 if let Some((_, reason)) = missing.next() {
-                    let is_unsent = query.form == Form::Large { is_sent: false };
+                    let is_unsent = !query.is_sent;
                     let reason = match reason {
                         NoAnswer::TimedOut | NoAnswer::AnswerLost if is_unsent => NoAnswer::Unsent,
                         NoAnswer::MemberLost if is_unsent => NoAnswer::NotUp,

@@ -65,6 +65,9 @@ pub(crate) struct Responder {
     /// When a consumer last took another member's request from the queue of its topic.
     #[cfg(feature = "unstable-hosting")]
     served_at: Option<Instant>,
+    /// When a new request last met [`Access::Closed`].
+    #[cfg(feature = "unstable-hosting")]
+    turned_away_at: Option<Instant>,
 }
 
 // Arrival.
@@ -116,6 +119,10 @@ impl Responder {
         }
         if request.is_poll() && access == Access::Granted {
             return Handled::Repeated(reply(Outcome::Pending(Progress::Incomplete)));
+        }
+        #[cfg(feature = "unstable-hosting")]
+        if access == Access::Closed {
+            self.turned_away_at = Some(env.now);
         }
         let located = request.span.and_then(|it| it.locate(request.payload.len()));
         let large_size = located.map_or(0, |(size, _)| size);
@@ -455,6 +462,7 @@ impl Responder {
                 topic: open.topic,
                 generation: open.signature.generation,
                 until: open.until,
+                timeout: open.timeout,
                 requested: env.now,
             };
             if self.large_answers.insert(token, answer) {
@@ -471,7 +479,7 @@ impl Responder {
     pub(super) fn on_cancelled(&mut self, env: &Env, requester: Origin, ticket: Ticket) {
         let asker = requester.id;
         let token = AnswerToken { asker, ticket };
-        self.drop_large_answer(token);
+        self.drop_large_answer(env.now, token);
         let Some(open) = self.open.get_mut(token) else {
             return;
         };
@@ -500,8 +508,8 @@ impl Responder {
     }
 
     /// Drops a large answer, which lets the requests behind it proceed.
-    pub(crate) fn drop_large_answer(&mut self, token: AnswerToken) {
-        if let Some(topic) = self.large_answers.remove(token) {
+    pub(crate) fn drop_large_answer(&mut self, now: Instant, token: AnswerToken) {
+        if let Some(topic) = self.large_answers.remove(now, token) {
             self.topics.mark_due(topic);
         }
     }
@@ -562,15 +570,13 @@ impl Responder {
         self.finished.on_round(env);
         self.topics.forget_old_withdrawals(env.now);
         for token in self.large_answers.abandoned(env.now) {
-            self.drop_large_answer(token);
+            self.drop_large_answer(env.now, token);
         }
         self.held.retain(|_, (_, until)| env.now < *until);
         if self.held.is_empty() {
             self.held = BTreeMap::new();
         }
-        if self.large_answers.is_empty() {
-            self.large_answers = LargeAnswers::default();
-        }
+        self.large_answers.on_round(env.now);
         if self.open.is_empty() {
             self.open = Open::default();
         }

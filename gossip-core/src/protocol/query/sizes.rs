@@ -22,7 +22,7 @@ pub(crate) enum Path {
 }
 
 /// The most that a datagram adds to the topic and the payload of a request, with encryption.
-const REQUEST_OVERHEAD_BYTES: usize = MAX_FRAME_OVERHEAD_BYTES + SENDER_BYTES + 15;
+const REQUEST_OVERHEAD_BYTES: usize = MAX_FRAME_OVERHEAD_BYTES + SENDER_BYTES + 14;
 
 impl Path {
     /// `mtu` is the largest datagram that reaches a member which accepts parts.

@@ -135,17 +135,15 @@ impl fmt::Display for Dissection<'_> {
             ),
             Message::Ask { ticket, left } => {
                 write!(f, "query {ticket} {from}, timeout {left} ms")?;
-                let Some((name, payload)) = read_query(items) else {
-                    return Ok(());
-                };
-                write!(f, "\n  {:?} = {}", name.as_str(), Text(payload))
+                write_query(f, items)
             }
             Message::Request { head, wanted } => {
                 write!(f, "query {} {from}, {head}, wants {wanted:?}", head.ticket)?;
-                let Some((name, payload)) = read_query(items) else {
-                    return Ok(());
-                };
-                write!(f, "\n  {:?} = {}", name.as_str(), Text(payload))
+                write_query(f, items)
+            }
+            Message::GroupRequest { head } => {
+                write!(f, "query {} {from}, {head}", head.ticket)?;
+                write_query(f, items)
             }
             Message::RequestPart { head, span } => {
                 write!(f, "part of query {} {from}, {head}", head.ticket)?;
@@ -418,10 +416,19 @@ impl fmt::Display for CursorText {
     }
 }
 
+/// Writes the topic and the payload of a request.
+fn write_query(f: &mut fmt::Formatter<'_>, body: &[u8]) -> fmt::Result {
+    let Some((name, payload)) = read_query(body) else {
+        return Ok(());
+    };
+    write!(f, "\n  {:?} = {}", name.as_str(), Text(payload))
+}
+
 impl fmt::Display for RequestHead {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let target = u32::from_le_bytes(self.target.0);
-        write!(f, "timeout {} ms, for generation …{target:08x}", self.left)
+        let [a, b, c] = self.target.0;
+        let target = u32::from_le_bytes([a, b, c, 0]);
+        write!(f, "timeout {} ms, generation hash {target:06x}", self.left)
     }
 }
 

@@ -22,7 +22,7 @@ pub(crate) struct Options {
 enum Task {
     /// Validate config files with the current GOSSIP_* variables, and warn about likely mistakes
     ///
-    /// Also prints the pause tolerance in seconds. If the agent is stopped, it warns of a store
+    /// Also prints acceptable_pause in seconds. If the agent is stopped, it warns of a store
     /// that the agent would refuse.
     Check {
         /// Config files and directories, merged in this order

@@ -10,6 +10,7 @@ struct Pair {
     client: Owner,
     server: Owner,
     drivers: [Driver; 2],
+    is_client_deaf: bool,
 }
 
 impl Pair {
@@ -27,6 +28,7 @@ impl Pair {
             client,
             server,
             drivers: [first, second],
+            is_client_deaf: false,
         };
         pair.run(Duration::from_secs(5));
         (pair, events)
@@ -41,6 +43,9 @@ impl Pair {
                 sender.begin_turn();
                 sender.poll_transmit(&mut datagrams);
                 sender.end_turn();
+                if self.is_client_deaf && to == 0 {
+                    continue;
+                }
                 let source = sender.host.identity.local;
                 let mut receiver = self.drivers[to].host.lock();
                 let now = receiver.now();
@@ -118,6 +123,20 @@ fn a_leave_waits_for_an_answer_and_for_a_first_message() {
     pair.run(Duration::from_millis(100));
     assert_matches!(answers.poll_with(Waker::noop()), Poll::Ready(Some(_)));
     assert_matches!(messages.poll_with(Waker::noop()), Poll::Ready(Some(_)));
+}
+
+#[test]
+fn a_short_leave_lasts_while_a_caller_has_not_learned_of_it() {
+    let (mut pair, _) = Pair::new();
+    let mut queries = handle(&pair.server).queries("load").unwrap();
+    let _first = pair.ask("load");
+    assert_matches!(queries.poll_with(Waker::noop()), Poll::Ready(Some(_)));
+    pair.is_client_deaf = true;
+    pair.server.lock().leave_within(Duration::from_millis(1800));
+    let _later = [(); 4].map(|()| pair.ask("load"));
+    assert_eq!(pair.server.read(Node::hand_over), None);
+    pair.run(Duration::from_millis(200));
+    assert!(pair.server.read(Node::hand_over).is_some());
 }
 
 #[test]

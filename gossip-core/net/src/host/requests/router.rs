@@ -40,7 +40,7 @@ pub(crate) struct Router {
     first_id: u64,
     /// Whether the node's own event queue has a consumer that has begun to read it.
     is_queue_read: bool,
-    /// Whether a consumer of all queries has come or gone since the node was last told.
+    /// Whether a consumer of all queries was added or dropped since the node was last updated.
     is_served_stale: bool,
 }
 

@@ -8,6 +8,7 @@ use crate::base::time::{Instant, part};
 use crate::context::Env;
 use crate::model::membership::{Record, Table};
 use crate::protocol::query::finished::linger;
+use crate::protocol::query::targets::has_stopped_serving;
 use crate::wire::message::Message;
 use crate::wire::request::{GenerationTag, RequestHead, Span, Wanted};
 
@@ -18,8 +19,7 @@ pub(in super::super) struct Transmission<'a> {
     pub(in super::super) topic: &'a Key,
     pub(in super::super) payload: &'a Value,
     form: Form,
-    wants_receipt: bool,
-    is_repeated: bool,
+    wanted: Wanted,
     target: &'a Record,
 }
 
@@ -27,25 +27,21 @@ impl<'a> Transmission<'a> {
     /// The message, and the bytes that follow its topic. A large request only asks for its state.
     pub(in super::super) fn message(&self) -> Option<(Message, &'a [u8])> {
         let head = self.head;
-        let wanted = match self.form {
-            Form::Large { .. } => {
+        let message = match self.form {
+            Form::Large => {
                 let size = u32::try_from(self.payload.len()).ok()?;
                 let span = Span { size, offset: 0 };
                 return Some((Message::RequestPart { head, span }, &[]));
             }
-            Form::Group => Wanted::SmallAnswer,
-            Form::Single if self.wants_receipt => Wanted::ReceiptAndAnswer,
-            Form::Single => Wanted::AnyAnswer,
-        };
-        // No earlier process can have served a first transmission, and `Ask` is five bytes shorter.
-        let needs_head = self.form != Form::Group || self.is_repeated;
-        let message = if needs_head && self.target.advertised().is_some_and(knows_requests) {
-            Message::Request { head, wanted }
-        } else {
-            Message::Ask {
+            _ if !self.target.advertised().is_some_and(knows_requests) => Message::Ask {
                 ticket: head.ticket,
                 left: head.left,
-            }
+            },
+            Form::Group => Message::GroupRequest { head },
+            Form::Single => Message::Request {
+                head,
+                wanted: self.wanted,
+            },
         };
         Some((message, self.payload.as_bytes()))
     }
@@ -73,8 +69,12 @@ impl Requester {
         let slept = self.slept.saturating_sub(query.slept);
         let is_remembered = now + slept < query.until + part(linger(env), 2);
         let is_repeated = attempt.times > 1;
-        let may_be_served = is_repeated || query.form == Form::Large { is_sent: true };
+        let may_be_served = is_repeated || (query.form == Form::Large && query.is_sent);
         if may_be_served && !is_remembered {
+            return None;
+        }
+        // The target may be gone before it can refuse, whereas an unsent request is safe to retry.
+        if query.report != Report::Events && !query.is_sent && has_stopped_serving(record) {
             return None;
         }
         let left = u16::try_from((query.until - now).as_millis()).ok()?;
@@ -82,6 +82,11 @@ impl Requester {
         let slots = query.slots.as_ref();
         let is_scarce = slots.is_some_and(|it| self.open.budgets.is_scarce(it));
         let needs_slot = is_scarce && query.report != Report::Events;
+        let wanted = if needs_slot || is_repeated {
+            Wanted::ReceiptAndAnswer
+        } else {
+            Wanted::AnyAnswer
+        };
         (left > 0).then_some(Transmission {
             head: RequestHead {
                 ticket,
@@ -91,19 +96,18 @@ impl Requester {
             topic: &query.name,
             payload: &query.payload,
             form: query.form,
-            wants_receipt: needs_slot || is_repeated,
-            is_repeated,
+            wanted,
             target: record,
         })
     }
 
-    /// Records that all parts of a large request have left, so that its target may serve it.
-    #[cfg(feature = "map")]
-    pub(in super::super) fn on_last_part_sent(&mut self, ticket: Ticket) {
+    /// Records that a small request or the last part of a large one has left, so that its target may
+    /// serve it.
+    pub(in super::super) fn on_sent(&mut self, ticket: Ticket) {
         if let Some((position, ..)) = self.find(ticket)
             && let Some(query) = self.open.queries.get_mut(&position.query)
         {
-            query.form = Form::Large { is_sent: true };
+            query.is_sent = true;
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
 use crate::base::query_id::AnswerToken;
-use crate::base::time::Instant;
+use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env};
 use crate::protocol::query::finished::{Outcome, Signature};
 use crate::protocol::query::incoming::{Access, QueryRequest, Reply};
@@ -65,11 +65,11 @@ impl Responder {
         env: &Env,
         topic: &Key,
     ) -> Option<(TakenRequest, Option<Reply>)> {
-        let (is_backlogged, open) = (self.large_answers.is_backlogged(topic), &self.open);
+        let backlog = self.large_answers.backlog(topic);
         // Otherwise, a loop that starts a task for each would take the whole queue at the first gap.
-        let must_wait = move |requester: Origin, is_held_back: bool| {
-            let serving = is_held_back.then(|| open.taken(requester.id, topic));
-            is_backlogged(requester, serving.unwrap_or(0))
+        let must_wait = |requester: Origin, is_held_back: bool| {
+            let serving = is_held_back.then(|| self.open.taken(requester.id, topic));
+            backlog.is_some_and(|it| it.is_full(requester, serving.unwrap_or(0)))
         };
         let queued = self.topics.pop(now, topic, must_wait)?;
         let request = TakenRequest {
@@ -102,9 +102,12 @@ impl Responder {
         refusals
     }
 
-    /// Whether other members may have requests on their way to this node.
-    pub(crate) fn expects_requests(&self, env: &Env) -> bool {
-        self.served_at
-            .is_some_and(|at| env.now - at < env.intervals(SERVING_INTERVALS))
+    /// Whether callers may not know yet of the leave that `began` then. They need refusals to turn to
+    /// another member.
+    pub(crate) fn expects_requests(&self, env: &Env, began: Instant) -> bool {
+        let is_within = |at: Option<Instant>, time| at.is_some_and(|at| env.now - at < time);
+        let has_served = is_within(self.served_at, env.intervals(SERVING_INTERVALS));
+        let is_new_leave = env.now - began < part(env.config.interval, 2);
+        has_served && (is_new_leave || is_within(self.turned_away_at, part(env.config.interval, 4)))
     }
 }
