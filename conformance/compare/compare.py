@@ -2,7 +2,7 @@
 """Compares the working tree with a release, on ordinary situations that are drawn from seeds.
 
 Exits with 1 if a kind of situation has become worse, if too few situations of a family are within
-their bound, or if a backlog takes over twice its estimate. See COMPARING.md.
+their bound, or if a backlog takes over twice its estimate. See README.md.
 """
 
 import argparse
