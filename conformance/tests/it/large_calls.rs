@@ -275,6 +275,28 @@ fn a_plain_loop_serves_no_more_large_answers_than_a_slow_link_carries() {
     }
 }
 
+#[test]
+#[ignore = "long"]
+fn a_long_rtt_or_a_pause_is_not_mistaken_for_a_slow_link() {
+    for (rtt, timeout) in [(300, 1000), (150, 500), (60, 250)] {
+        let delay = Delay::uniform(rtt * MILLI / 2, rtt * MILLI / 2);
+        let mut servers = Servers::start(Simulation::of(2).delay(delay), 4000);
+        let mut callers = Callers::default();
+        for call in 0..1000 {
+            match call {
+                200 => servers.cluster.pause(1),
+                215 => servers.cluster.resume(1),
+                _ => {}
+            }
+            servers.request(&mut callers, (1, "get"), 4, timeout * MILLI);
+            servers.cluster.pass(20 * MILLI);
+        }
+        let ended = callers.finish(&mut servers.cluster);
+        let failed = ended[600..].iter().filter(|it| it.result.is_err());
+        assert_eq!(failed.count(), 0, "at an RTT of {rtt} ms");
+    }
+}
+
 /// Node 0 serves `load` with a task per request, at 100 Mbit/s. A request of five bytes has the
 /// largest answer, and any other a small one.
 fn serving_sizes_with_tasks(nodes: usize) -> Servers {

@@ -89,36 +89,68 @@ fn no_call_fails_while_a_server_leaves() {
 
 #[test]
 fn no_call_of_a_distant_caller_fails_while_a_server_leaves() {
-    let mut cluster = Simulation::of(3).start(serve);
-    // The caller's estimate of the RTT is that of the near server.
-    let delay = Effect::Delay(Delay::uniform(200 * MILLI, 200 * MILLI));
-    cluster.disturb(Scope::Across(hosts([2])), delay);
-    cluster.pass(30 * SECOND);
-    // The server is idle when it leaves, and so does not drain.
-    assert!(load(&mut cluster, 100).keys().eq(["n0", "n1", "n2"]));
-    cluster.handle(2).leave().unwrap();
-    let outcomes = load(&mut cluster, 100);
-    assert!(outcomes.keys().eq(["n0", "n1"]), "{outcomes:?}");
+    // A server that has never been called must wait too.
+    for earlier_calls in [100, 0] {
+        let mut cluster = Simulation::of(3).start(serve);
+        // The caller's estimate of the RTT is that of the near server.
+        let delay = Effect::Delay(Delay::uniform(200 * MILLI, 200 * MILLI));
+        cluster.disturb(Scope::Across(hosts([2])), delay);
+        cluster.pass(30 * SECOND);
+        // The server is idle when it leaves, and so does not drain.
+        load(&mut cluster, earlier_calls);
+        cluster.handle(2).leave().unwrap();
+        cluster.pass(100 * MILLI);
+        let outcomes = load(&mut cluster, 100);
+        assert!(outcomes.keys().eq(["n0", "n1"]), "{outcomes:?}");
+    }
 }
 
 #[test]
 fn no_call_fails_if_its_caller_was_paused_while_a_server_left() {
-    let mut cluster = Simulation::of(3).start(serve);
-    cluster.pass(20 * SECOND);
-    assert!(call(&mut cluster, "name", "").is_ok());
-    let mut callers = Callers::default();
-    cluster.pause(0);
-    for _ in 0..200 {
-        callers.start(&mut cluster, 0, async |node, number| {
-            node.call("name", number.to_string(), "", SECOND).await
-        });
+    for seed in 1..=8 {
+        let mut cluster = Simulation::of(3).seed(seed).start(serve);
+        cluster.pass(20 * SECOND);
+        assert!(call(&mut cluster, "name", "").is_ok());
+        let mut callers = Callers::default();
+        cluster.pause(0);
+        for _ in 0..200 {
+            callers.start(&mut cluster, 0, async |node, number| {
+                node.call("name", number.to_string(), "", SECOND).await
+            });
+        }
+        // Other datagrams precede the announcement.
+        cluster.pass(SECOND);
+        cluster.handle(2).leave().unwrap();
+        cluster.pass(2 * SECOND);
+        cluster.resume(0);
+        for call in callers.finish(&mut cluster) {
+            assert!(call.result.is_ok(), "{call:?}");
+        }
     }
-    cluster.handle(2).leave().unwrap();
-    cluster.pass(2 * SECOND);
-    cluster.resume(0);
-    for call in callers.finish(&mut cluster) {
-        assert!(call.result.is_ok(), "{call:?}");
-    }
+}
+
+#[test]
+fn a_leaving_server_repeats_the_lost_answer_of_a_slow_handler() {
+    let mut cluster = idle(2);
+    let (node, client) = (cluster.handle(1), cluster.handle(0));
+    let mut server = node.serve("slow").unwrap();
+    cluster.spawn(1, async move {
+        let request = server.next().await.unwrap();
+        node.sleep(3 * SECOND).await.unwrap();
+        node.leave().unwrap();
+        node.sleep(SECOND).await.unwrap();
+        request.reply("done");
+    });
+    let (to, mut callers) = (cluster.handle(1).id(), Callers::default());
+    callers.start(&mut cluster, 0, async move |_, _| {
+        client.request(to, "slow", "", 30 * SECOND).await
+    });
+    cluster.pass(3950 * MILLI);
+    cluster.disturb(Scope::To(hosts([0])), Effect::Cut);
+    cluster.pass(100 * MILLI);
+    cluster.heal();
+    let call = callers.finish(&mut cluster).remove(0);
+    assert!(call.result.is_ok(), "{call:?}");
 }
 
 #[test]

@@ -507,6 +507,19 @@ pub(crate) enum QueryResponse {
 
 #[cfg(feature = "queries")]
 impl QueryOutgoing {
+    /// Whether it starts the transmission of a request.
+    #[cfg(feature = "unstable-hosting")]
+    pub(crate) const fn begins_request(&self) -> bool {
+        matches!(
+            self,
+            Self::Ask { attempt: 1, .. }
+                | Self::Parts {
+                    id: PayloadId::Request(_),
+                    ..
+                }
+        )
+    }
+
     /// The destination of the message.
     const fn receiver(&self) -> Receiver {
         match self {

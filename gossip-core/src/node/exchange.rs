@@ -323,7 +323,9 @@ impl Node {
         }
         self.local.on_member_changed(env, members, effects, id);
         #[cfg(feature = "queries")]
-        self.queries.requester.review(members, effects, Some(id));
+        self.queries
+            .requester
+            .review(env, members, effects, Some(id));
         #[cfg(feature = "map")]
         self.shared_map.on_member_changed(members, id);
         #[cfg(feature = "messages")]

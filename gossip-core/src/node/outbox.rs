@@ -60,6 +60,11 @@ pub(crate) struct Outbox {
     queue: VecDeque<Outgoing>,
     #[cfg(feature = "queries")]
     queries: VecDeque<crate::context::QueryOutgoing>,
+    /// While requests are held, those that have never been sent.
+    #[cfg(feature = "unstable-hosting")]
+    held_requests: VecDeque<crate::context::QueryOutgoing>,
+    #[cfg(feature = "unstable-hosting")]
+    holds_requests: bool,
     /// Whether the latest message was taken from `queue`.
     #[cfg(feature = "queries")]
     is_turn_of_queries: bool,
@@ -79,6 +84,10 @@ impl Outbox {
             queue: VecDeque::new(),
             #[cfg(feature = "queries")]
             queries: VecDeque::new(),
+            #[cfg(feature = "unstable-hosting")]
+            held_requests: VecDeque::new(),
+            #[cfg(feature = "unstable-hosting")]
+            holds_requests: false,
             #[cfg(feature = "queries")]
             is_turn_of_queries: false,
             capacity,
@@ -99,11 +108,18 @@ impl Outbox {
     pub(crate) fn push(&mut self, message: Outgoing) {
         #[cfg(feature = "queries")]
         if let Outgoing::Query(message) = message {
-            if self.queries.len() >= self.capacity.saturating_mul(QUERY_CAPACITY_FACTOR) {
+            let queue = &mut self.queries;
+            #[cfg(feature = "unstable-hosting")]
+            let queue = if self.holds_requests && message.begins_request() {
+                &mut self.held_requests
+            } else {
+                queue
+            };
+            if queue.len() >= self.capacity.saturating_mul(QUERY_CAPACITY_FACTOR) {
                 self.dropped = self.dropped.saturating_add(1);
-                self.queries.pop_front();
+                queue.pop_front();
             }
-            return self.queries.push_back(message);
+            return queue.push_back(message);
         }
         if self.queue.len() >= self.capacity {
             self.dropped = self.dropped.saturating_add(1);
@@ -127,6 +143,15 @@ impl Outbox {
         }
         self.queue.insert(at, message);
         debug_assert!(self.queue.len() <= self.capacity);
+    }
+
+    /// Sets whether new requests wait. If not, those that have waited are queued.
+    #[cfg(feature = "unstable-hosting")]
+    pub(crate) fn hold_requests(&mut self, holds: bool) {
+        self.holds_requests = holds;
+        while !holds && let Some(message) = self.held_requests.pop_front() {
+            self.push(Outgoing::Query(message));
+        }
     }
 
     /// Whether a map version vector, or the rest of one, is already queued for this address. Such
@@ -196,6 +221,8 @@ impl Outbox {
         self.queue.shrink_to(messages);
         #[cfg(feature = "queries")]
         self.queries.shrink_to_fit();
+        #[cfg(feature = "unstable-hosting")]
+        self.held_requests.shrink_to_fit();
     }
 
     /// Takes the next message.

@@ -64,7 +64,7 @@ impl Node {
                 #[cfg(feature = "queries")]
                 self.queries
                     .requester
-                    .review(&self.members, &mut self.effects, None);
+                    .review(&self.env, &self.members, &mut self.effects, None);
                 #[cfg(feature = "messages")]
                 self.direct.sender.review(&self.members, &mut self.effects);
             }

@@ -46,6 +46,10 @@ pub trait HostedRequests {
         timeout: Duration,
     ) -> Result<(), CommandError>;
 
+    /// Sets whether the first transmissions of requests wait. A host holds them until it has read its
+    /// socket, which may show that their target has left. Unsent ones are safe to retry.
+    fn hold_requests(&mut self, holds: bool);
+
     /// Whether [`Self::poll_request_result`] has a result.
     fn has_request_result(&self) -> bool;
 
@@ -140,6 +144,10 @@ impl HostedRequests for Node {
         self.settle();
         self.apply_effects();
         result
+    }
+
+    fn hold_requests(&mut self, holds: bool) {
+        self.outbox.hold_requests(holds);
     }
 
     fn has_request_result(&self) -> bool {

@@ -69,14 +69,17 @@ impl Backlog {
         }
     }
 
-    /// Removes an answer that has arrived or was given up, and adapts its requester's limit.
-    pub(super) fn remove(&mut self, now: Instant, delivery: Delivery) {
+    /// Removes an answer that has arrived or was given up, and adapts its requester's limit. `rtt` is
+    /// that of the path without queues, or zero if it is unknown.
+    pub(super) fn remove(&mut self, now: Instant, delivery: Delivery, rtt: Duration) {
         self.bytes.remove(&delivery.requester, delivery.size);
         let took = now - delivery.began;
-        let target = part(delivery.timeout, 2);
+        // No limit shortens the RTT.
+        let target = part(delivery.timeout.saturating_sub(rtt), 2);
+        let spare = target.saturating_add(rtt).checked_sub(took);
         let until = now + delivery.timeout;
         // A single slow answer is no overload, and must not hold back small requests.
-        if took > target && delivery.ahead > 0 {
+        if spare.is_none() && delivery.ahead > 0 {
             let max_bytes = MAX_ANSWER_BACKLOG_BYTES;
             let link = SlowLink { max_bytes, until };
             self.slow_links.entry(delivery.requester).or_insert(link);
@@ -85,12 +88,14 @@ impl Backlog {
             return;
         };
         link.until = until;
-        if took > target {
+        link.max_bytes = if let Some(spare) = spare {
+            let rise = scaled(delivery.size, spare.min(target), target);
+            link.max_bytes.saturating_add(rise)
+        } else {
             let bytes = delivery.ahead.saturating_add(delivery.size);
-            link.max_bytes = link.max_bytes.min(carried_in(target, bytes, took));
-        } else if took <= part(target, 2) {
-            link.max_bytes = link.max_bytes.saturating_add(delivery.size);
-        }
+            let carried = scaled(bytes, target.saturating_add(rtt), took);
+            link.max_bytes.min(carried)
+        };
     }
 
     /// Ends the limits that are no longer needed. Returns whether any state remains.
@@ -122,9 +127,9 @@ impl Backlog {
     }
 }
 
-/// The bytes that a link carries in `time`, if it `took` that long for `bytes`.
-fn carried_in(time: Duration, bytes: usize, took: Duration) -> usize {
+/// `bytes` times the ratio of two durations.
+fn scaled(bytes: usize, time: Duration, whole: Duration) -> usize {
     let product = u128::try_from(bytes).map(|it| it.saturating_mul(time.as_nanos()));
-    let carried = product.ok().and_then(|it| it.checked_div(took.as_nanos()));
-    carried.and_then(|it| it.try_into().ok()).unwrap_or(bytes)
+    let result = product.ok().and_then(|it| it.checked_div(whole.as_nanos()));
+    result.and_then(|it| it.try_into().ok()).unwrap_or(bytes)
 }

@@ -80,12 +80,17 @@ impl LargeAnswers {
         true
     }
 
-    /// Drops an answer, and returns its topic.
-    pub(super) fn remove(&mut self, now: Instant, token: AnswerToken) -> Option<Key> {
+    /// Drops an answer, and returns its topic. `rtt` is as in [`Backlog::remove`].
+    pub(super) fn remove(
+        &mut self,
+        now: Instant,
+        token: AnswerToken,
+        rtt: Duration,
+    ) -> Option<Key> {
         let (answer, delivery) = self.answers.remove(&token)?;
         self.bytes = self.bytes.saturating_sub(answer.payload.len());
         let backlog = self.backlogs.get_mut(&answer.topic)?;
-        backlog.remove(now, delivery);
+        backlog.remove(now, delivery, rtt);
         if backlog.is_empty() {
             self.backlogs.remove(&answer.topic);
         }

@@ -119,7 +119,6 @@ struct Query {
     generation: Generation,
     name: Key,
     payload: Value,
-    began: Instant,
     until: Instant,
     /// [`Requester::slept`] when the query began.
     slept: Duration,
@@ -274,7 +273,6 @@ impl Requester {
             generation: env.generation,
             name: query.name,
             payload: query.payload,
-            began: env.now,
             until,
             slept: self.slept,
             targets,
@@ -337,15 +335,14 @@ impl Requester {
         let Some(query) = self.open.queries.get_mut(&position.query) else {
             return;
         };
+        let is_sent_call = query.is_sent_call();
         let Some(target) = query.targets.get_mut(position.index) else {
             return;
         };
         // A leaving member is given up only now, because its announcement can overtake its answer
-        // or its refusal. A host's call needs that to move on, also if it is lost or comes from afar.
+        // or its refusal.
         let record = target.live_record(&members.table);
-        let is_sent_call = query.is_sent && query.report != Report::Events;
-        let is_recent = is_sent_call && env.now - query.began < env.config.interval;
-        let may_respond = is_recent || query.answer.is_some();
+        let may_respond = is_sent_call || query.answer.is_some();
         let Some(record) = record.filter(|it| may_respond || !has_stopped_serving(it)) else {
             let reason = target.reason_if_gone();
             return self.give_up(effects, position, reason);
@@ -353,11 +350,14 @@ impl Requester {
         if query.generation != env.generation {
             return self.give_up(effects, position, NoAnswer::AnswerLost);
         }
-        let attempt = Attempt {
+        let mut attempt = Attempt {
             times: attempt.times.saturating_add(1),
             at: env.now,
             ..attempt
         };
+        if is_sent_call && !record.is_staying() {
+            attempt = self.schedule.hastened(env, attempt);
+        }
         target.generation = Some(record.log().generation());
         target.state = TargetState::Awaited(attempt);
         self.schedule.insert(attempt);
@@ -405,20 +405,38 @@ impl Requester {
         })
     }
 
-    /// Stops waiting for targets that are gone. Checks only `one` if given, otherwise all.
-    pub(crate) fn review(&mut self, members: &Members, effects: &mut Effects, one: Option<NodeId>) {
+    /// Stops waiting for targets that are gone, and repeats the calls to leaving ones sooner. Checks
+    /// only `one` if given, otherwise all.
+    pub(crate) fn review(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        one: Option<NodeId>,
+    ) {
         let mut gone = Vec::new();
-        for (first, query) in &self.open.queries {
-            for (index, target) in query.targets.iter().enumerate() {
-                if one.is_none_or(|one| one == target.id)
-                    && matches!(target.state, TargetState::Awaited(_))
-                    && target.live_record(&members.table).is_none()
-                {
-                    let position = Position {
-                        query: *first,
-                        index,
-                    };
-                    gone.push((position, target.reason_if_gone()));
+        for (first, query) in &mut self.open.queries {
+            let is_sent_call = query.is_sent_call();
+            for (index, target) in query.targets.iter_mut().enumerate() {
+                let TargetState::Awaited(attempt) = target.state else {
+                    continue;
+                };
+                if one.is_some_and(|one| one != target.id) {
+                    continue;
+                }
+                let Some(record) = target.live_record(&members.table) else {
+                    let query = *first;
+                    gone.push((Position { query, index }, target.reason_if_gone()));
+                    continue;
+                };
+                if is_sent_call && !record.is_staying() {
+                    self.schedule.remove(&attempt);
+                    let attempt = self.schedule.hastened(env, attempt);
+                    self.schedule.insert(attempt);
+                    target.state = TargetState::Awaited(attempt);
+                    effects
+                        .timers
+                        .advance(Timer::Query, self.schedule.due(&attempt));
                 }
             }
         }
@@ -550,6 +568,14 @@ impl Requester {
             self.open = Open::default();
             self.schedule.release();
         }
+    }
+}
+
+impl Query {
+    /// Whether it is a host's request that may be served. It waits for a leaving target until that has
+    /// left, because only a response tells whether it may move to another member.
+    fn is_sent_call(&self) -> bool {
+        self.is_sent && self.report != Report::Events
     }
 }
 

@@ -479,7 +479,7 @@ impl Responder {
     pub(super) fn on_cancelled(&mut self, env: &Env, requester: Origin, ticket: Ticket) {
         let asker = requester.id;
         let token = AnswerToken { asker, ticket };
-        self.drop_large_answer(env.now, token);
+        self.drop_large_answer(env.now, token, Duration::ZERO);
         let Some(open) = self.open.get_mut(token) else {
             return;
         };
@@ -508,8 +508,8 @@ impl Responder {
     }
 
     /// Drops a large answer, which lets the requests behind it proceed.
-    pub(crate) fn drop_large_answer(&mut self, now: Instant, token: AnswerToken) {
-        if let Some(topic) = self.large_answers.remove(now, token) {
+    pub(crate) fn drop_large_answer(&mut self, now: Instant, token: AnswerToken, rtt: Duration) {
+        if let Some(topic) = self.large_answers.remove(now, token, rtt) {
             self.topics.mark_due(topic);
         }
     }
@@ -570,7 +570,7 @@ impl Responder {
         self.finished.on_round(env);
         self.topics.forget_old_withdrawals(env.now);
         for token in self.large_answers.abandoned(env.now) {
-            self.drop_large_answer(env.now, token);
+            self.drop_large_answer(env.now, token, Duration::ZERO);
         }
         self.held.retain(|_, (_, until)| env.now < *until);
         if self.held.is_empty() {

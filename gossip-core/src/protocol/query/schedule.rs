@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use crate::base::backoff::Backoff;
 use crate::base::rtt::RttEstimator;
-use crate::base::time::Instant;
+use crate::base::time::{Instant, part};
 use crate::context::Env;
 
 /// The maximum number of paced requests per [`PACING_PERIOD`]: 1,000 in 50 ms.
@@ -29,6 +29,9 @@ const MAX_QUERY_RTO: Duration = Duration::from_secs(1);
 /// The upper bound on all timeouts. After an outage, the requests that it has hit hold their slots
 /// until they are sent again.
 const MAX_QUERY_BACKOFF: Duration = Duration::from_secs(2);
+
+/// How often a request is sent to a leaving target. That waits a quarter of an interval for repetitions.
+const LEAVE_RETRIES_PER_INTERVAL: u32 = 10;
 
 /// The timeout doubles with each retransmission.
 const QUERY_BACKOFF: Backoff = Backoff {
@@ -155,6 +158,21 @@ impl Schedule {
             due.max(pacer.period_end)
         } else {
             due
+        }
+    }
+
+    /// The same request, due so soon that its leaving target can still repeat a lost response.
+    pub(super) fn hastened(&self, env: &Env, attempt: Attempt) -> Attempt {
+        let latest = env.now + part(env.config.interval, LEAVE_RETRIES_PER_INTERVAL);
+        if attempt.at + self.timeout_after(attempt.times) <= latest {
+            return attempt;
+        }
+        // Its time is no longer that of a transmission, and so must not give an RTT sample.
+        let times = attempt.times.max(2);
+        Attempt {
+            times,
+            at: latest - self.timeout_after(times),
+            ..attempt
         }
     }
 

@@ -62,6 +62,11 @@ impl Topics {
         self.claimed.contains_key(topic)
     }
 
+    /// Whether any topic is claimed, or was withdrawn recently.
+    pub(super) fn is_in_use(&self) -> bool {
+        !self.claimed.is_empty() || !self.withdrawn.is_empty()
+    }
+
     /// Whether a request of this topic would reach a consumer.
     pub(super) fn has_consumer(&self, topic: &Key) -> bool {
         if self.is_claimed(topic) {

@@ -107,6 +107,9 @@ impl Driver {
             state.node.handle_timeout(now);
         }
         state.start_waiting_requests(now);
+        state
+            .node
+            .hold_requests(self.stalls.requests_held_until().is_some());
         self.seed_deadline = state.poll_seeds();
         self.leave_deadline = state.hurry_leave();
         let own = state.node.member(state.node.id());
@@ -191,6 +194,7 @@ impl Driver {
         let state = &mut *guard;
         let now = state.now();
         state.last_turn = now;
+        state.node.hold_requests(true);
         self.last_turn = now;
         state.convergence.look(now, &state.node);
         let store_deadline = state.store.as_ref().and_then(|store| {
@@ -214,6 +218,7 @@ impl Driver {
             query_deadline,
             self.seed_deadline,
             self.leave_deadline,
+            self.stalls.requests_held_until(),
         ];
         self.deadline = state
             .coalescer

@@ -13,6 +13,9 @@ const MIN_STALL: Duration = Duration::from_millis(20);
 /// A runtime may report an empty socket once more after a stall, before it polls for readiness.
 const MIN_BACKLOG_TIME: Duration = Duration::from_millis(10);
 
+/// No server leaves within a shorter stall, because it waits for requests that are on their way.
+const MIN_OUTDATING_STALL: Duration = Duration::from_millis(250);
+
 /// The latest stall of the event loop, while its backlog may be unread.
 #[derive(Debug, Default)]
 pub(crate) struct Stalls {
@@ -20,6 +23,7 @@ pub(crate) struct Stalls {
     /// When the transport had nothing to receive, twice and at least [`MIN_BACKLOG_TIME`] apart.
     drained: Instant,
     drained_before: Instant,
+    requests_held_until: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -34,9 +38,15 @@ impl Stalls {
     /// Records the start of a turn that was due at `deadline`. The previous one ended at
     /// `last_turn`.
     pub(crate) fn on_turn(&mut self, now: Instant, last_turn: Instant, deadline: Instant) {
+        let was_holding = self.requests_held_until.is_some();
+        self.requests_held_until.take_if(|until| *until <= now);
         let lateness = now - deadline;
         if lateness < MIN_STALL {
             return;
+        }
+        // A loop that is always late must still send in every second turn.
+        if !was_holding && now - last_turn >= MIN_OUTDATING_STALL {
+            self.requests_held_until = Some(now + MIN_BACKLOG_TIME);
         }
         // The stall began between the last turn and the deadline. A slightly late timer after a
         // long sleep must not make fresh requests look old.
@@ -48,6 +58,11 @@ impl Stalls {
             ended: now,
             is_drained: false,
         });
+    }
+
+    /// Until when new requests wait, because the backlog may show that their target has left.
+    pub(crate) const fn requests_held_until(&self) -> Option<Instant> {
+        self.requests_held_until
     }
 
     /// Records that the transport has nothing to receive.
@@ -117,5 +132,20 @@ mod tests {
         assert_eq!((waited(&stalls, 6505), waited(&stalls, 6510)), (3505, 0));
         let longest = [6505, 6510].map(|now| stalls.max_queue_time(at(now)).as_millis());
         assert_eq!(longest, [4475, 10]);
+    }
+
+    #[test]
+    fn requests_wait_only_briefly_after_a_long_stall() {
+        let mut stalls = Stalls::default();
+        for (now, last_turn, deadline, expected) in [
+            (1005, 0, 1000, None),
+            (1200, 1005, 1100, None),
+            (2000, 1200, 1300, Some(2010)),
+            (2005, 2000, 2010, Some(2010)),
+            (3000, 2005, 2010, None),
+        ] {
+            stalls.on_turn(at(now), at(last_turn), at(deadline));
+            assert_eq!(stalls.requests_held_until(), expected.map(at), "{now}");
+        }
     }
 }

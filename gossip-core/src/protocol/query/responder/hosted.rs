@@ -106,8 +106,9 @@ impl Responder {
     /// another member.
     pub(crate) fn expects_requests(&self, env: &Env, began: Instant) -> bool {
         let is_within = |at: Option<Instant>, time| at.is_some_and(|at| env.now - at < time);
-        let has_served = is_within(self.served_at, env.intervals(SERVING_INTERVALS));
+        let is_server =
+            self.topics.is_in_use() || is_within(self.served_at, env.intervals(SERVING_INTERVALS));
         let is_new_leave = env.now - began < part(env.config.interval, 2);
-        has_served && (is_new_leave || is_within(self.turned_away_at, part(env.config.interval, 4)))
+        (is_server && is_new_leave) || is_within(self.turned_away_at, part(env.config.interval, 4))
     }
 }

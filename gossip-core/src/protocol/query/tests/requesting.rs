@@ -183,7 +183,7 @@ fn a_departed_or_restarted_target_is_not_asked_again() {
         request.is_some()
     });
     assert_eq!(encoded.collect::<Vec<_>>(), [false, true, false, true]);
-    requester.review(&context.members, &mut context.effects, None);
+    requester.review(&context.env, &context.members, &mut context.effects, None);
     assert_eq!(wake(&mut requester, &mut context), [tickets[3]]);
     // An answer that was already in flight still counts.
     for (from, ticket) in [tickets[0], tickets[3]] {
