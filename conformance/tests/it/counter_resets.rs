@@ -158,6 +158,24 @@ fn a_second_delete_is_exact_although_the_writer_has_only_seen_the_first() {
 }
 
 #[test]
+fn an_import_keeps_the_subtotal_of_a_node_that_has_imported_before() {
+    let mut source = Cluster::of(1).form();
+    let imports = [(); 2].map(|()| {
+        add(&mut source, 0, 1);
+        let receipts = source.node(0).counter_receipts(&key("hits"));
+        let key = key("hits");
+        Command::ImportReceipts { key, receipts }
+    });
+    let [first, second] = imports;
+    let mut cluster = Cluster::of(3).seed(2).form();
+    add(&mut cluster, 2, 1000);
+    cluster.command(2, first);
+    cluster.pass(SECOND);
+    cluster.command(1, second);
+    assert_eq!(totals(&mut cluster), [Some(1000); 3]);
+}
+
+#[test]
 fn a_restore_stays_exact_if_the_old_host_overfills_the_map() {
     let keys = || (0..300).map(|number| key(&format!("hits/{number}")));
     let options = Cluster::of(1).spare(1);
