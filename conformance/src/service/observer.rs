@@ -76,7 +76,7 @@ impl Observer {
         }
     }
 
-    fn on_members(&mut self, members: &[MemberSnapshot]) -> Vec<String> {
+    fn on_members(&mut self, members: &[Arc<MemberSnapshot>]) -> Vec<String> {
         let peers = members.iter().filter(|it| it.id != self.id);
         let peers = peers.map(|it| (it.name.to_string(), (it.generation, it.status)));
         let mut before = core::mem::replace(&mut self.known, peers.collect());

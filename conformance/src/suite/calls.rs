@@ -128,11 +128,14 @@ impl Calls<'_> {
         Ok(Box::new(Erased(broadcasts, |_| None)))
     }
 
-    pub(super) fn watch_members(&self) -> Boxed<Vec<MemberSnapshot>> {
+    pub(super) fn watch_members(&self) -> Boxed<Vec<Arc<MemberSnapshot>>> {
         Box::new(Erased(self.0.watch_members(), |_| None))
     }
 
-    pub(super) fn watch_members_where(&self, filter: MemberFilter) -> Boxed<Vec<MemberSnapshot>> {
+    pub(super) fn watch_members_where(
+        &self,
+        filter: MemberFilter,
+    ) -> Boxed<Vec<Arc<MemberSnapshot>>> {
         Box::new(Erased(self.0.watch_members_where(filter), |_| None))
     }
 

@@ -343,6 +343,21 @@ fn a_current_value_follows_peers_and_shows_own_writes_at_once() {
 }
 
 #[test]
+fn the_lists_of_a_member_watch_share_the_members_that_have_not_changed() {
+    let mut cluster = idle(3);
+    let mut lists = cluster.handle(0).watch_members();
+    let before = cluster.block_on(SECOND, lists.next()).unwrap();
+    cluster.handle(1).set("role", "db").unwrap();
+    let after = cluster.block_on(SECOND, lists.next()).unwrap();
+    assert_eq!(after.len(), 3);
+    for (old, new) in before.iter().zip(&after) {
+        let has_changed = new.id == cluster.handle(1).id();
+        assert_eq!(new.attribute_str("role").is_some(), has_changed);
+        assert_eq!(std::sync::Arc::ptr_eq(old, new), !has_changed);
+    }
+}
+
+#[test]
 fn a_ring_takes_zones_and_weights_from_attributes_and_keeps_the_previous_one() {
     let mut cluster = idle(6);
     let nodes = cluster.handles();

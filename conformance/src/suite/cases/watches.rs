@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use gossip_core::{Command, Event, Key, MemberSnapshot, NodeId, Policy, Status, Value};
 use gossip_net::{MapUpdate, MemberFilter};
@@ -19,7 +20,7 @@ fn changes(name: &str, text: Option<&str>) -> Check<MapUpdate> {
     Ok(MapUpdate::Changes([change].into()))
 }
 
-fn ids(members: &[MemberSnapshot]) -> Vec<NodeId> {
+fn ids(members: &[Arc<MemberSnapshot>]) -> Vec<NodeId> {
     members.iter().map(|member| member.id).collect()
 }
 
@@ -56,7 +57,9 @@ pub(super) fn members<A: Adapter>(stage: &Stage<A>) -> Check {
     equal(ids(&next(stage, &mut watch)?), vec![a.id])?;
     let mut until = |id, wanted: &dyn Fn(&MemberSnapshot) -> bool| {
         let is_wanted = |member: &MemberSnapshot| member.id == id && wanted(member);
-        find(stage, &mut watch, |members| members.iter().any(is_wanted))
+        find(stage, &mut watch, |members| {
+            members.iter().any(|it| is_wanted(it))
+        })
     };
     let b = stage.start("b", &[&a])?;
     until(b.id, &|member| member.status == Status::Up)?;

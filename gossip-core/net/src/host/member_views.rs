@@ -3,10 +3,11 @@
 //! A view is summarised by the sum of its members' keyed hashes. A watch is due while that sum
 //! differs from the one that it last yielded, so a change that is undone in time wakes nothing.
 //! An unchanged member table costs O(ring neighbours) per turn. In a changed one, only the changed
-//! members are hashed again.
+//! members are hashed again, and only those get new snapshots.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
 
 use gossip_core::hosting::{HostedMembers, MembersRevision};
 use gossip_core::placement::Site;
@@ -38,20 +39,18 @@ pub(crate) enum Selection {
 #[derive(Debug)]
 struct View {
     selection: Selection,
-    /// The hash of each selected member.
-    hashes: BTreeMap<NodeId, u64>,
+    selected: BTreeMap<NodeId, Selected>,
     sum: u64,
     /// The sum when the view was last yielded.
     yielded: Option<u64>,
-    /// The members that have changed since the changes were last taken. `None` means any.
-    changed: Option<BTreeSet<NodeId>>,
 }
 
-/// How a view differs from the one that its watch last took.
-pub(crate) enum ViewChanges {
-    All(Vec<MemberSnapshot>),
-    /// `None` if the member is no longer selected.
-    Some(Vec<(NodeId, Option<MemberSnapshot>)>),
+/// A member in a view.
+#[derive(Debug)]
+struct Selected {
+    hash: u64,
+    /// What the watch has yielded for this hash, if anything.
+    snapshot: Option<Arc<MemberSnapshot>>,
 }
 
 impl MemberViews {
@@ -64,10 +63,9 @@ impl MemberViews {
     ) {
         let mut view = View {
             selection,
-            hashes: BTreeMap::new(),
+            selected: BTreeMap::new(),
             sum: 0,
             yielded: None,
-            changed: None,
         };
         for member in node.members() {
             view.update(&member, &self.hasher, &mut None);
@@ -131,25 +129,17 @@ impl MemberViews {
         }
     }
 
-    /// Like [`Self::take`], but copies only the members that may have changed, as far as it knows them.
-    pub(crate) fn take_changes(&mut self, node: &Node, id: WaiterId) -> Option<ViewChanges> {
-        self.take_view(id)?;
-        let view = self.views.get_mut(&id)?;
-        let Some(changed) = view.changed.replace(BTreeSet::new()) else {
-            let members = view.members(node).map(|member| member.snapshot());
-            return Some(ViewChanges::All(members.collect()));
-        };
-        let changes = changed.into_iter().map(|id| {
-            let member = node.member(id).filter(|_| view.hashes.contains_key(&id));
-            (id, member.map(|it| it.snapshot()))
-        });
-        Some(ViewChanges::Some(changes.collect()))
-    }
-
-    /// The members of a watch's view, if that differs from the one that the watch last took.
-    pub(crate) fn take(&mut self, node: &Node, id: WaiterId) -> Option<Vec<MemberSnapshot>> {
+    /// The members of a watch's view by id, if that differs from the one that the watch last took.
+    pub(crate) fn take(&mut self, node: &Node, id: WaiterId) -> Option<Vec<Arc<MemberSnapshot>>> {
         let view = self.take_view(id)?;
-        Some(view.members(node).map(|member| member.snapshot()).collect())
+        let mut members = Vec::with_capacity(view.selected.len());
+        for (id, selected) in &mut view.selected {
+            if selected.snapshot.is_none() {
+                selected.snapshot = node.member(*id).map(|it| Arc::new(it.snapshot()));
+            }
+            members.extend(selected.snapshot.clone());
+        }
+        Some(members)
     }
 
     /// Like [`Self::take`], for the sites of a ring.
@@ -165,16 +155,16 @@ impl MemberViews {
         )
     }
 
-    fn take_view(&mut self, id: WaiterId) -> Option<&View> {
+    fn take_view(&mut self, id: WaiterId) -> Option<&mut View> {
         let view = self.views.get_mut(&id)?;
         let has_changed = view.yielded.replace(view.sum) != Some(view.sum);
-        has_changed.then_some(&*view)
+        has_changed.then_some(view)
     }
 }
 
 impl View {
     fn members<'a>(&'a self, node: &'a Node) -> impl Iterator<Item = Member<'a>> {
-        self.hashes.keys().filter_map(|id| node.member(*id))
+        self.selected.keys().filter_map(|id| node.member(*id))
     }
 
     /// `whole` keeps the member's [`hash`] for the next view.
@@ -190,18 +180,15 @@ impl View {
     }
 
     fn set(&mut self, id: NodeId, hash: Option<u64>) {
-        let old = match hash {
-            Some(hash) => self.hashes.insert(id, hash),
-            None => self.hashes.remove(&id),
-        };
-        if old != hash
-            && let Some(changed) = &mut self.changed
-        {
-            changed.insert(id);
-            // Members that come and go must not accumulate while the consumer is stalled.
-            if changed.len() > self.hashes.len() {
-                self.changed = None;
-            }
+        let old = self.selected.get(&id).map(|it| it.hash);
+        if old == hash {
+            return;
+        }
+        if let Some(hash) = hash {
+            let snapshot = None;
+            self.selected.insert(id, Selected { hash, snapshot });
+        } else {
+            self.selected.remove(&id);
         }
         self.sum = (self.sum.wrapping_sub(old.unwrap_or(0))).wrapping_add(hash.unwrap_or(0));
     }
@@ -211,7 +198,8 @@ impl View {
 /// left out.
 fn hash(hasher: &RandomState, member: &Member<'_>) -> u64 {
     let id = member.id();
-    let own = hasher.hash_one((id, member.generation(), member.status(), member.address()));
+    let place = (member.address(), member.datacenter());
+    let own = hasher.hash_one((id, member.generation(), member.status(), place));
     let attributes = member.attributes().map(|it| hasher.hash_one((id, it)));
     attributes.fold(own, u64::wrapping_add)
 }

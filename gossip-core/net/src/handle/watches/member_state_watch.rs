@@ -14,7 +14,7 @@ use super::blocking::iterable;
 use super::current::Current;
 use crate::api::entries::Entries;
 use crate::api::items::MemberFilter;
-use crate::host::member_views::{Selection, ViewChanges};
+use crate::host::member_views::Selection;
 use crate::host::state::Host;
 use crate::host::waiters::Interest;
 use crate::host::waits::{Waiter, poll_item};
@@ -50,8 +50,8 @@ impl MemberWithState {
 #[derive(Debug)]
 pub struct MemberStateWatch {
     waiter: Waiter,
-    /// The members that match, with their revisions.
-    members: BTreeMap<NodeId, (Arc<MemberSnapshot>, u64)>,
+    /// The members that match by id, with their revisions.
+    members: Vec<(Arc<MemberSnapshot>, u64)>,
     /// The state of all members, because one that does not match now may match later.
     states: BTreeMap<NodeId, Entries>,
     revision: u64,
@@ -71,7 +71,7 @@ impl MemberStateWatch {
         );
         Self {
             waiter,
-            members: BTreeMap::new(),
+            members: Vec::new(),
             states: BTreeMap::new(),
             revision: 0,
         }
@@ -86,33 +86,15 @@ impl MemberStateWatch {
         Current::of_latest(self.waiter.host().clone(), self, members)
     }
 
-    fn set_members(&mut self, changes: ViewChanges) {
-        match changes {
-            ViewChanges::All(members) => {
-                let mut previous = mem::take(&mut self.members);
-                for new in members {
-                    self.set_member(previous.remove(&new.id), new);
-                }
-            }
-            ViewChanges::Some(changes) => {
-                for (id, new) in changes {
-                    let old = self.members.remove(&id);
-                    if let Some(new) = new {
-                        self.set_member(old, new);
-                    }
-                }
-            }
+    fn set_members(&mut self, members: Vec<Arc<MemberSnapshot>>) {
+        let mut previous = mem::take(&mut self.members).into_iter().peekable();
+        self.members.reserve_exact(members.len());
+        for new in members {
+            while previous.next_if(|(old, _)| old.id < new.id).is_some() {}
+            let old = previous.next_if(|(old, _)| old.id == new.id);
+            let unchanged = old.filter(|(old, _)| is_unchanged(old, &new));
+            self.members.push(unchanged.unwrap_or((new, self.revision)));
         }
-    }
-
-    fn set_member(&mut self, old: Option<(Arc<MemberSnapshot>, u64)>, new: MemberSnapshot) {
-        let id = new.id;
-        let unchanged = old.filter(|(old, _)| {
-            (old.generation, old.status, old.address, &old.attributes)
-                == (new.generation, new.status, new.address, &new.attributes)
-        });
-        let entry = unchanged.unwrap_or_else(|| (Arc::new(new), self.revision));
-        self.members.insert(id, entry);
     }
 
     /// Applies an update, and returns whether its owner matches the filter.
@@ -130,7 +112,10 @@ impl MemberStateWatch {
             }
             _ => debug_assert!(false, "this crate pins the core, and knows every change"),
         }
-        let Some((_, revision)) = self.members.get_mut(&owner.id) else {
+        let at = self
+            .members
+            .binary_search_by_key(&owner.id, |(it, _)| it.id);
+        let Some((_, revision)) = at.ok().and_then(|at| self.members.get_mut(at)) else {
             return false;
         };
         *revision = self.revision;
@@ -140,7 +125,7 @@ impl MemberStateWatch {
     fn item(&self) -> Vec<MemberWithState> {
         let members = self
             .members
-            .values()
+            .iter()
             .map(|(member, revision)| MemberWithState {
                 member: Arc::clone(member),
                 entries: self.states.get(&member.id).cloned().unwrap_or_default(),
@@ -148,6 +133,13 @@ impl MemberStateWatch {
             });
         members.collect()
     }
+}
+
+/// A change that was undone also gives a new snapshot.
+fn is_unchanged(old: &Arc<MemberSnapshot>, new: &Arc<MemberSnapshot>) -> bool {
+    Arc::ptr_eq(old, new)
+        || (old.generation, old.status, old.address, &old.attributes)
+            == (new.generation, new.status, new.address, &new.attributes)
 }
 
 impl Stream for MemberStateWatch {
@@ -163,7 +155,7 @@ impl Stream for MemberStateWatch {
             let watcher = state.state_watchers.get_mut(id)?;
             let updates: Vec<_> = iter::from_fn(|| state.node.poll_state_watch(watcher)).collect();
             state.member_views.refresh(&state.node, &mut state.waiters);
-            let members = state.member_views.take_changes(&state.node, id);
+            let members = state.member_views.take(&state.node, id);
             (members.is_some() || !updates.is_empty()).then_some((members, updates))
         });
         let Some((members, updates)) = ready!(changes) else {

@@ -1,6 +1,7 @@
 //! The streams of events, members, queries and answers. Dropping one removes its state.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_core::Stream;
@@ -46,6 +47,9 @@ impl Drop for Subscription {
 
 /// The list of members, and then each change of it. See `Handle::watch_members_where`.
 ///
+/// The lists share the members that have not changed. Only a member's status, address, generation
+/// and attributes are kept up to date: read statistics such as `phi` from `Handle::members`.
+///
 /// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
 /// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
 #[derive(Debug)]
@@ -58,7 +62,7 @@ pub struct MemberWatch {
 impl MemberWatch {
     /// The current list, for any task or thread to read. It is empty until the watch has an item.
     #[must_use]
-    pub fn into_current(self) -> Current<Vec<MemberSnapshot>> {
+    pub fn into_current(self) -> Current<Vec<Arc<MemberSnapshot>>> {
         self.waiter.lock().member_views.repeat(self.waiter.id());
         self.waiter.wake_immediately();
         Current::of_latest(self.waiter.host().clone(), self, Vec::new())
@@ -68,13 +72,13 @@ impl MemberWatch {
 impl Blocking<MemberWatch> {
     /// As [`MemberWatch::into_current`].
     #[must_use]
-    pub fn into_current(self) -> Current<Vec<MemberSnapshot>> {
+    pub fn into_current(self) -> Current<Vec<Arc<MemberSnapshot>>> {
         self.into_stream().into_current()
     }
 }
 
 impl Stream for MemberWatch {
-    type Item = Vec<MemberSnapshot>;
+    type Item = Vec<Arc<MemberSnapshot>>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let Self { waiter, is_held } = self.get_mut();

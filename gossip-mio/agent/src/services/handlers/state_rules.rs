@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use std::{mem, thread};
 
 use gossip_mio::NoEvent;
-use gossip_net::MemberFilter;
+use gossip_net::{MemberFilter, MemberSnapshot};
 
 use super::process::Stdout;
 use super::{Context, Handlers, Lane};
@@ -145,7 +145,11 @@ fn members(context: &Context) -> impl FnMut(&Arc<Rule>) -> Polled {
         }
         pool.take_if(|pool| !Arc::ptr_eq(&pool.rule, rule));
         let Pool { filter, .. } = &*pool.get_or_insert_with(|| Pool::new(&context.cut_off, rule));
-        let live = members.iter().filter(|it| filter(it)).cloned().collect();
+        let live = members
+            .iter()
+            .filter(|it| filter(it))
+            .map(|it| MemberSnapshot::clone(it))
+            .collect();
         let Ok(listed) = context.cut_off.members(filter, live) else {
             was_withheld = true;
             return Err(Timeout);
