@@ -83,12 +83,13 @@ impl Log {
     }
 
     /// The encoded size of the entry with this key, or 0.
+    #[cfg(test)]
     pub(crate) fn size_of(&self, key: &[u8]) -> usize {
         self.position(key).map_or(0, |range| range.len())
     }
 
-    /// The size that the log would have after this write.
-    pub(crate) fn size_with(&self, age: u64, key: &[u8], value: Option<&[u8]>) -> usize {
+    /// The encoded size of the entry that this write would add.
+    pub(crate) fn size_of_next(&self, age: u64, key: &[u8], value: Option<&[u8]>) -> usize {
         let mut entry = Vec::new();
         let version = self.frontier.saturating_add(1);
         Entry {
@@ -98,9 +99,7 @@ impl Log {
             value,
         }
         .append_to(&mut entry);
-        let old = self.size_of(key);
-        debug_assert!(old <= self.size(), "an entry is part of the run");
-        self.size().saturating_sub(old).saturating_add(entry.len())
+        entry.len()
     }
 
     /// Writes an entry to this node's own log, and returns the version assigned to it.

@@ -13,6 +13,16 @@ use crate::model::member_log::attribute::{
 };
 use crate::model::member_log::log::Log;
 
+/// The entries that use the protocol's reserve, so that attributes never displace them.
+const RESERVED_ENTRIES: [&[u8]; 6] = [
+    CAPABILITIES,
+    CHANNEL_MARKER,
+    MAP_WITNESS,
+    COORDINATE,
+    SEED_DUTY,
+    MEMBERSHIP_SETTINGS,
+];
+
 /// Writes or deletes several attributes atomically.
 ///
 /// # Errors
@@ -98,17 +108,19 @@ fn check(env: &Env, own: &Log, key: &[u8], value: Option<&[u8]>) -> Result<(), C
     if size > limit {
         return Err(CommandError::EntryTooLarge { size, limit });
     }
-    // Tombstones do not count, since they are collected when live entries need the space. The
-    // other exempt entries use the protocol's reserve, so that attributes never displace them.
-    let exempt = own
-        .dead_size()
-        .saturating_add(own.size_of(CAPABILITIES))
-        .saturating_add(own.size_of(CHANNEL_MARKER))
-        .saturating_add(own.size_of(MAP_WITNESS))
-        .saturating_add(own.size_of(COORDINATE))
-        .saturating_add(own.size_of(SEED_DUTY))
-        .saturating_add(own.size_of(MEMBERSHIP_SETTINGS));
-    let size = own.size_with(env.age(), key, value);
+    // Tombstones do not count, since they are collected when live entries need the space.
+    let mut exempt = 0_usize;
+    let mut replaced = 0;
+    for (entry, bytes) in own.entries().with_bytes() {
+        if entry.value.is_none() || RESERVED_ENTRIES.contains(&entry.key) {
+            exempt = exempt.saturating_add(bytes.len());
+        }
+        if entry.key == key {
+            replaced = bytes.len();
+        }
+    }
+    let size = own.size().saturating_sub(replaced);
+    let size = size.saturating_add(own.size_of_next(env.age(), key, value));
     let size = size.saturating_sub(exempt);
     let limit = max_state(env);
     // A write that shrinks the state is allowed even if the state is over its limit.
@@ -131,8 +143,11 @@ fn collect_early(env: &Env, members: &mut Members) {
         return;
     };
     let min = limit.div_euclid(LOG_TOMBSTONE_DIVISOR);
-    let (over, dead) = (own.size().checked_sub(limit), own.dead_size());
-    if let Some(over) = over.filter(|_| dead > min) {
+    let Some(over) = own.size().checked_sub(limit) else {
+        return;
+    };
+    let dead = own.dead_size();
+    if dead > min {
         // Collect an eighth more than necessary, so that collection happens in batches.
         let bytes = over.saturating_add(limit.div_euclid(8));
         let bytes = bytes.min(dead.saturating_sub(min.div_euclid(2)));

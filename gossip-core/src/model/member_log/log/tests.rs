@@ -11,7 +11,7 @@ fn a_write_replaces_the_earlier_write_of_its_key() {
     let mut log = Log::new(generation(1));
     log.write(0, b"a", Some(b"1"));
     log.write(0, b"b", Some(b"2"));
-    let predicted = log.size_with(0, b"a", Some(b"3"));
+    let predicted = log.size() - log.size_of(b"a") + log.size_of_next(0, b"a", Some(b"3"));
     log.write(0, b"a", Some(b"3"));
     assert_eq!(log.size(), predicted);
     assert_eq!(
