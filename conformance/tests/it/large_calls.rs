@@ -282,7 +282,8 @@ fn a_long_rtt_or_a_pause_is_not_mistaken_for_a_slow_link() {
         let delay = Delay::uniform(rtt * MILLI / 2, rtt * MILLI / 2);
         let mut servers = Servers::start(Simulation::of(2).delay(delay), 4000);
         let mut callers = Callers::default();
-        for call in 0..1000 {
+        // A flow measures its base RTT again after 30 s.
+        for call in 0..2000 {
             match call {
                 200 => servers.cluster.pause(1),
                 215 => servers.cluster.resume(1),

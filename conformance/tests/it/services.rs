@@ -4,6 +4,7 @@ use std::assert_matches;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::task::{Context, Waker};
 
 use conformance::service::Simulation;
 use conformance::sim::Durability;
@@ -125,6 +126,34 @@ fn no_call_fails_if_its_caller_was_paused_while_a_server_left() {
         cluster.resume(0);
         for call in callers.finish(&mut cluster) {
             assert!(call.result.is_ok(), "{call:?}");
+        }
+    }
+}
+
+#[test]
+fn no_call_fails_if_its_busy_caller_was_paused_before_it_could_send() {
+    for seed in 1..=4 {
+        let mut cluster = Simulation::of(3).seed(seed).start(serve);
+        cluster.pass(20 * SECOND);
+        assert!(call(&mut cluster, "name", "").is_ok());
+        let node = cluster.handle(0);
+        let calls = (0..20).map(|key| Box::pin(node.call("name", key.to_string(), "", 9 * SECOND)));
+        let mut calls: Vec<_> = calls.collect();
+        let mut context = Context::from_waker(Waker::noop());
+        cluster.pause(0);
+        for call in &mut calls {
+            assert!(call.as_mut().poll(&mut context).is_pending());
+        }
+        // More than one turn's datagrams precede the announcement.
+        for _ in 0..100 {
+            cluster.handle(1).send(node.id(), "chat", "").unwrap();
+            cluster.pass(10 * MILLI);
+        }
+        cluster.handle(2).leave().unwrap();
+        cluster.pass(2 * SECOND);
+        cluster.resume(0);
+        for call in calls {
+            assert_matches!(cluster.block_on(9 * SECOND, call), Ok(_));
         }
     }
 }

@@ -507,12 +507,12 @@ pub(crate) enum QueryResponse {
 
 #[cfg(feature = "queries")]
 impl QueryOutgoing {
-    /// Whether it starts the transmission of a request.
+    /// Whether it transmits a request, or starts its parts.
     #[cfg(feature = "unstable-hosting")]
-    pub(crate) const fn begins_request(&self) -> bool {
+    pub(crate) const fn is_request(&self) -> bool {
         matches!(
             self,
-            Self::Ask { attempt: 1, .. }
+            Self::Ask { .. }
                 | Self::Parts {
                     id: PayloadId::Request(_),
                     ..

@@ -60,7 +60,7 @@ pub(crate) struct Outbox {
     queue: VecDeque<Outgoing>,
     #[cfg(feature = "queries")]
     queries: VecDeque<crate::context::QueryOutgoing>,
-    /// While requests are held, those that have never been sent.
+    /// The requests that wait for the host to read its socket.
     #[cfg(feature = "unstable-hosting")]
     held_requests: VecDeque<crate::context::QueryOutgoing>,
     #[cfg(feature = "unstable-hosting")]
@@ -110,7 +110,7 @@ impl Outbox {
         if let Outgoing::Query(message) = message {
             let queue = &mut self.queries;
             #[cfg(feature = "unstable-hosting")]
-            let queue = if self.holds_requests && message.begins_request() {
+            let queue = if self.holds_requests && message.is_request() {
                 &mut self.held_requests
             } else {
                 queue
@@ -145,7 +145,7 @@ impl Outbox {
         debug_assert!(self.queue.len() <= self.capacity);
     }
 
-    /// Sets whether new requests wait. If not, those that have waited are queued.
+    /// Sets whether requests wait. If not, those that have waited are queued.
     #[cfg(feature = "unstable-hosting")]
     pub(crate) fn hold_requests(&mut self, holds: bool) {
         self.holds_requests = holds;

@@ -46,7 +46,7 @@ pub trait HostedRequests {
         timeout: Duration,
     ) -> Result<(), CommandError>;
 
-    /// Sets whether the first transmissions of requests wait. A host holds them until it has read its
+    /// Sets whether the transmissions of requests wait. A host holds them until it has read its
     /// socket, which may show that their target has left. Unsent ones are safe to retry.
     fn hold_requests(&mut self, holds: bool);
 

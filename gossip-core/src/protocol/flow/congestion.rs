@@ -81,6 +81,13 @@ impl Congestion {
         }
     }
 
+    /// Records that the latest acknowledgement has covered a part of a call.
+    pub(super) fn on_call_acked(&mut self) {
+        if let Some(delay) = &mut self.delay {
+            delay.on_call_sampled();
+        }
+    }
+
     pub(super) const fn has_rtt(&self) -> bool {
         self.delay.is_some()
     }

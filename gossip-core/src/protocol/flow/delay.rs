@@ -60,6 +60,8 @@ pub(super) struct Delay {
     /// The lowest RTT since the last drain began.
     pub(super) base: Duration,
     draining_until: Instant,
+    /// Whether a call has met no queue in this period, so that `base` needs no drain.
+    is_base_confirmed: bool,
     /// Since when the delay has exceeded its target with the current window.
     excessive_since: Option<Instant>,
     /// When the delay last let the window grow freely.
@@ -81,6 +83,7 @@ impl Delay {
             lateness: Duration::ZERO,
             base: shortest,
             draining_until: now,
+            is_base_confirmed: false,
             excessive_since: None,
             acceptable_at: now,
             min_spacing: Duration::MAX,
@@ -92,8 +95,12 @@ impl Delay {
     pub(super) fn sample(&mut self, now: Instant, shortest: Duration, longest: Duration) {
         self.rtt.update(longest);
         if now - self.draining_until > BASE_RTT_PERIOD {
-            self.draining_until = now + self.rtt.smoothed().saturating_mul(DRAIN_RTTS);
-            self.base = Duration::MAX;
+            self.draining_until = now;
+            if !self.is_base_confirmed {
+                self.draining_until = now + self.rtt.smoothed().saturating_mul(DRAIN_RTTS);
+                self.base = Duration::MAX;
+            }
+            self.is_base_confirmed = false;
             self.tolerance = Duration::ZERO;
         }
         self.base = self.base.min(shortest);
@@ -101,6 +108,13 @@ impl Delay {
         self.latest.rotate_right(1);
         let [latest, ..] = &mut self.latest;
         *latest = shortest;
+    }
+
+    /// Records that the latest sample was that of a call. Calls have deadlines, which a needless drain
+    /// would make them miss.
+    pub(super) fn on_call_sampled(&mut self) {
+        let margin = part(self.base, 8).max(MIN_TARGET_DELAY);
+        self.is_base_confirmed |= self.latest_rtt() <= self.base.saturating_add(margin);
     }
 
     /// Whether the flow empties its queue to measure the base RTT.

@@ -498,6 +498,7 @@ impl Flow {
     pub(crate) fn on_ack(&mut self, now: Instant, ack: FlowAck, lateness: Duration) -> bool {
         let in_flight = self.in_flight;
         let mut acked: Option<Acked> = None;
+        let mut has_call = false;
         for sent in &mut self.sent {
             let Some((number, at)) = sent.covered_by(ack) else {
                 continue;
@@ -507,6 +508,7 @@ impl Flow {
             }
             if let Lane::Call(part) = sent.payload.lane {
                 self.calls.on_acked(part);
+                has_call = true;
             }
             self.acked_bytes = self.acked_bytes.wrapping_add(sent.payload.body.len());
             let counter = match core::mem::replace(&mut sent.fate, Fate::Acked) {
@@ -542,6 +544,9 @@ impl Flow {
                 );
         (self.heard_at, self.timeouts, self.probes) = (now, 0, 0);
         self.congestion.on_acked(now, acked, in_flight);
+        if has_call {
+            self.congestion.on_call_acked();
+        }
         if let Some(delta) = &mut self.delta {
             delta.rtt = self.congestion.base_rtt();
         }

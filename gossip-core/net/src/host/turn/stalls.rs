@@ -16,6 +16,9 @@ const MIN_BACKLOG_TIME: Duration = Duration::from_millis(10);
 /// No server leaves within a shorter stall, because it waits for requests that are on their way.
 const MIN_OUTDATING_STALL: Duration = Duration::from_millis(250);
 
+/// How long requests wait for the backlog of such a stall. Under a flood, it never ends.
+const MAX_HOLD_TIME: Duration = Duration::from_millis(250);
+
 /// The latest stall of the event loop, while its backlog may be unread.
 #[derive(Debug, Default)]
 pub(crate) struct Stalls {
@@ -23,7 +26,8 @@ pub(crate) struct Stalls {
     /// When the transport had nothing to receive, twice and at least [`MIN_BACKLOG_TIME`] apart.
     drained: Instant,
     drained_before: Instant,
-    requests_held_until: Option<Instant>,
+    /// When the stall ended after which requests are still held.
+    holding_since: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -38,15 +42,16 @@ impl Stalls {
     /// Records the start of a turn that was due at `deadline`. The previous one ended at
     /// `last_turn`.
     pub(crate) fn on_turn(&mut self, now: Instant, last_turn: Instant, deadline: Instant) {
-        let was_holding = self.requests_held_until.is_some();
-        self.requests_held_until.take_if(|until| *until <= now);
+        let was_holding = self.holding_since.is_some();
+        self.holding_since
+            .take_if(|since| now - *since >= MAX_HOLD_TIME);
         let lateness = now - deadline;
         if lateness < MIN_STALL {
             return;
         }
         // A loop that is always late must still send in every second turn.
         if !was_holding && now - last_turn >= MIN_OUTDATING_STALL {
-            self.requests_held_until = Some(now + MIN_BACKLOG_TIME);
+            self.holding_since = Some(now);
         }
         // The stall began between the last turn and the deadline. A slightly late timer after a
         // long sleep must not make fresh requests look old.
@@ -60,13 +65,15 @@ impl Stalls {
         });
     }
 
-    /// Until when new requests wait, because the backlog may show that their target has left.
-    pub(crate) const fn requests_held_until(&self) -> Option<Instant> {
-        self.requests_held_until
+    /// If requests must wait, the time to look again. The backlog may show that their target has left.
+    pub(crate) fn requests_held_until(&self) -> Option<Instant> {
+        self.holding_since.map(|since| since + MIN_BACKLOG_TIME)
     }
 
     /// Records that the transport has nothing to receive.
     pub(crate) fn on_drained(&mut self, now: Instant) {
+        self.holding_since
+            .take_if(|since| now - *since >= MIN_BACKLOG_TIME);
         if now - self.drained >= MIN_BACKLOG_TIME {
             self.drained_before = self.drained;
             self.drained = now;
@@ -135,17 +142,22 @@ mod tests {
     }
 
     #[test]
-    fn requests_wait_only_briefly_after_a_long_stall() {
+    fn requests_wait_only_until_the_backlog_of_a_long_stall_is_read() {
         let mut stalls = Stalls::default();
-        for (now, last_turn, deadline, expected) in [
-            (1005, 0, 1000, None),
-            (1200, 1005, 1100, None),
-            (2000, 1200, 1300, Some(2010)),
-            (2005, 2000, 2010, Some(2010)),
-            (3000, 2005, 2010, None),
+        for (now, last_turn, deadline, is_drained, is_held) in [
+            (1005, 0, 1000, false, false),
+            (1200, 1005, 1100, false, false),
+            (2000, 1200, 1300, true, true),
+            (2015, 2000, 2010, false, true),
+            (2020, 2015, 2010, true, false),
+            (3000, 2020, 2100, false, true),
+            (4000, 3000, 3010, false, false),
         ] {
             stalls.on_turn(at(now), at(last_turn), at(deadline));
-            assert_eq!(stalls.requests_held_until(), expected.map(at), "{now}");
+            if is_drained {
+                stalls.on_drained(at(now));
+            }
+            assert_eq!(stalls.requests_held_until().is_some(), is_held, "{now}");
         }
     }
 }
