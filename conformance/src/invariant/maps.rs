@@ -34,6 +34,8 @@ pub(crate) struct Maps {
     replaced_by: BTreeMap<Entry, BTreeSet<Dot>>,
     /// The latest version that each writer has written.
     origins: BTreeMap<Origin, u64>,
+    /// The node that has written each log of folds.
+    fold_writers: BTreeMap<Origin, NodeId>,
     /// For each writer, the latest version that any other process has known, including processes
     /// that have ended.
     heard: BTreeMap<Origin, u64>,
@@ -226,6 +228,14 @@ impl Maps {
     /// Records the version of a node's own log, which can also rise without an application write.
     pub(crate) fn note_own(&mut self, own: Origin, upto: u64) {
         raise(&mut self.origins, own, upto);
+    }
+
+    /// Records a log of folds that a node holds. Such a log has an id of its own, and its writer is the
+    /// first node to hold it.
+    pub(crate) fn note_fold(&mut self, node: NodeId, log: Origin, upto: u64) {
+        if *self.fold_writers.entry(log).or_insert(node) == node {
+            raise(&mut self.origins, log, upto);
+        }
     }
 
     /// Records the end of a process.

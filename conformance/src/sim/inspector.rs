@@ -339,6 +339,12 @@ impl Inspector {
             self.events.observe(&view, now.since(Time::START));
         }
         if map && self.scrutiny == Scrutiny::Views {
+            for (origin, write) in node.map().held() {
+                if write.is_fold() {
+                    self.maps
+                        .note_fold(node.id(), origin, node.map().frontier(origin));
+                }
+            }
             found.extend(self.maps.observe(&MapView::of(node)));
         }
         for violation in found {
