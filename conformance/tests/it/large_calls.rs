@@ -298,6 +298,25 @@ fn a_long_rtt_or_a_pause_is_not_mistaken_for_a_slow_link() {
     }
 }
 
+#[test]
+#[ignore = "long"]
+fn large_answers_stay_in_time_once_they_have_adapted_to_a_longer_route() {
+    let delay = |millis| Delay::uniform(millis * MILLI, millis * MILLI);
+    let mut servers = Servers::start(Simulation::of(2).delay(delay(10)), 4000);
+    let mut callers = Callers::default();
+    for call in 0..2000 {
+        if call == 250 {
+            let longer = Effect::Delay(delay(65));
+            servers.cluster.disturb(Scope::Everywhere, longer);
+        }
+        servers.request(&mut callers, (1, "get"), 4, SECOND);
+        servers.cluster.pass(20 * MILLI);
+    }
+    let ended = callers.finish(&mut servers.cluster);
+    let failed = ended[1000..].iter().filter(|it| it.result.is_err());
+    assert_eq!(failed.count(), 0);
+}
+
 /// Node 0 serves `load` with a task per request, at 100 Mbit/s. A request of five bytes has the
 /// largest answer, and any other a small one.
 fn serving_sizes_with_tasks(nodes: usize) -> Servers {

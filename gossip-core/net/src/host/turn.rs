@@ -6,6 +6,7 @@ pub(crate) mod departure;
 pub(crate) mod driver;
 mod exit;
 pub(crate) mod heap;
+mod hold;
 mod last_turns;
 pub(crate) mod pump;
 mod slot;

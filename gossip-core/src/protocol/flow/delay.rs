@@ -60,7 +60,7 @@ pub(super) struct Delay {
     /// The lowest RTT since the last drain began.
     pub(super) base: Duration,
     draining_until: Instant,
-    /// Whether a call has met no queue in this period, so that `base` needs no drain.
+    /// Whether the latest call of this period has met no queue, so that `base` needs no drain.
     is_base_confirmed: bool,
     /// Since when the delay has exceeded its target with the current window.
     excessive_since: Option<Instant>,
@@ -114,7 +114,7 @@ impl Delay {
     /// would make them miss.
     pub(super) fn on_call_sampled(&mut self) {
         let margin = part(self.base, 8).max(MIN_TARGET_DELAY);
-        self.is_base_confirmed |= self.latest_rtt() <= self.base.saturating_add(margin);
+        self.is_base_confirmed = self.current_rtt() <= self.base.saturating_add(margin);
     }
 
     /// Whether the flow empties its queue to measure the base RTT.

@@ -12,6 +12,7 @@ use gossip_core::logging::{log, log_limited};
 use gossip_core::{CloseError, Instant, Node, Standing};
 
 use super::heap::HeapGrowth;
+use super::hold::RequestHold;
 use super::stalls::Stalls;
 use crate::host::lock::Caller;
 use crate::host::state::{Host, Phase, State};
@@ -32,7 +33,8 @@ pub(crate) struct Driver {
     /// The deadline that the previous turn set.
     deadline: Option<Instant>,
     last_turn: Instant,
-    pub(crate) stalls: Stalls,
+    stalls: Stalls,
+    hold: RequestHold,
     /// When the seed resolver must next be polled.
     seed_deadline: Option<Instant>,
     /// When the leave of a dropped node needs the next turn.
@@ -65,6 +67,7 @@ impl Driver {
             deadline: None,
             last_turn: Instant::ORIGIN,
             stalls: Stalls::default(),
+            hold: RequestHold::default(),
             seed_deadline: None,
             leave_deadline: None,
             node_settings: None,
@@ -79,10 +82,19 @@ impl Driver {
 
     /// Notes whether the loop has stalled. It precedes the datagrams of a turn.
     pub(crate) fn begin_receiving(&mut self) {
-        if let Some(deadline) = self.deadline {
-            self.stalls
-                .on_turn(self.host.now(), self.last_turn, deadline);
-        }
+        let now = self.host.now();
+        let has_stalled = self
+            .deadline
+            .is_some_and(|deadline| self.stalls.on_turn(now, self.last_turn, deadline));
+        self.hold
+            .on_turn(now, has_stalled.then_some(self.last_turn));
+    }
+
+    /// Notes that the transport has nothing to receive.
+    pub(crate) fn on_drained(&mut self) {
+        let now = self.host.now();
+        self.stalls.on_drained(now);
+        self.hold.on_drained(now);
     }
 
     /// Records the loop's lag, runs the node's expired timers and applies resolved seeds.
@@ -107,9 +119,11 @@ impl Driver {
             state.node.handle_timeout(now);
         }
         state.start_waiting_requests(now);
-        state
-            .node
-            .hold_requests(self.stalls.requests_held_until().is_some());
+        if self.hold.release(now) {
+            state.node.hold_requests(false);
+        }
+        // Later ones wait until the next turn has read the socket.
+        state.node.hold_requests(true);
         self.seed_deadline = state.poll_seeds();
         self.leave_deadline = state.hurry_leave();
         let own = state.node.member(state.node.id());
@@ -194,7 +208,6 @@ impl Driver {
         let state = &mut *guard;
         let now = state.now();
         state.last_turn = now;
-        state.node.hold_requests(true);
         self.last_turn = now;
         state.convergence.look(now, &state.node);
         let store_deadline = state.store.as_ref().and_then(|store| {
@@ -218,7 +231,7 @@ impl Driver {
             query_deadline,
             self.seed_deadline,
             self.leave_deadline,
-            self.stalls.requests_held_until(),
+            self.hold.end_turn(now),
         ];
         self.deadline = state
             .coalescer

@@ -181,7 +181,7 @@ impl Pump {
                         continue;
                     }
                     result => {
-                        self.driver.stalls.on_drained(self.driver.host.now());
+                        self.driver.on_drained();
                         (self.receive_errors, self.icmp_errors) = (0, 0);
                         return Ok(result.is_ready().then_some(STALL_DELAY));
                     }

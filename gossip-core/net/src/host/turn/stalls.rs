@@ -13,12 +13,6 @@ const MIN_STALL: Duration = Duration::from_millis(20);
 /// A runtime may report an empty socket once more after a stall, before it polls for readiness.
 const MIN_BACKLOG_TIME: Duration = Duration::from_millis(10);
 
-/// No server leaves within a shorter stall, because it waits for requests that are on their way.
-const MIN_OUTDATING_STALL: Duration = Duration::from_millis(250);
-
-/// How long requests wait for the backlog of such a stall. Under a flood, it never ends.
-const MAX_HOLD_TIME: Duration = Duration::from_millis(250);
-
 /// The latest stall of the event loop, while its backlog may be unread.
 #[derive(Debug, Default)]
 pub(crate) struct Stalls {
@@ -26,8 +20,6 @@ pub(crate) struct Stalls {
     /// When the transport had nothing to receive, twice and at least [`MIN_BACKLOG_TIME`] apart.
     drained: Instant,
     drained_before: Instant,
-    /// When the stall ended after which requests are still held.
-    holding_since: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -40,18 +32,11 @@ struct Stall {
 
 impl Stalls {
     /// Records the start of a turn that was due at `deadline`. The previous one ended at
-    /// `last_turn`.
-    pub(crate) fn on_turn(&mut self, now: Instant, last_turn: Instant, deadline: Instant) {
-        let was_holding = self.holding_since.is_some();
-        self.holding_since
-            .take_if(|since| now - *since >= MAX_HOLD_TIME);
+    /// `last_turn`. Returns whether the loop has stalled.
+    pub(crate) fn on_turn(&mut self, now: Instant, last_turn: Instant, deadline: Instant) -> bool {
         let lateness = now - deadline;
         if lateness < MIN_STALL {
-            return;
-        }
-        // A loop that is always late must still send in every second turn.
-        if !was_holding && now - last_turn >= MIN_OUTDATING_STALL {
-            self.holding_since = Some(now);
+            return false;
         }
         // The stall began between the last turn and the deadline. A slightly late timer after a
         // long sleep must not make fresh requests look old.
@@ -63,17 +48,11 @@ impl Stalls {
             ended: now,
             is_drained: false,
         });
-    }
-
-    /// If requests must wait, the time to look again. The backlog may show that their target has left.
-    pub(crate) fn requests_held_until(&self) -> Option<Instant> {
-        self.holding_since.map(|since| since + MIN_BACKLOG_TIME)
+        true
     }
 
     /// Records that the transport has nothing to receive.
     pub(crate) fn on_drained(&mut self, now: Instant) {
-        self.holding_since
-            .take_if(|since| now - *since >= MIN_BACKLOG_TIME);
         if now - self.drained >= MIN_BACKLOG_TIME {
             self.drained_before = self.drained;
             self.drained = now;
@@ -139,25 +118,5 @@ mod tests {
         assert_eq!((waited(&stalls, 6505), waited(&stalls, 6510)), (3505, 0));
         let longest = [6505, 6510].map(|now| stalls.max_queue_time(at(now)).as_millis());
         assert_eq!(longest, [4475, 10]);
-    }
-
-    #[test]
-    fn requests_wait_only_until_the_backlog_of_a_long_stall_is_read() {
-        let mut stalls = Stalls::default();
-        for (now, last_turn, deadline, is_drained, is_held) in [
-            (1005, 0, 1000, false, false),
-            (1200, 1005, 1100, false, false),
-            (2000, 1200, 1300, true, true),
-            (2015, 2000, 2010, false, true),
-            (2020, 2015, 2010, true, false),
-            (3000, 2020, 2100, false, true),
-            (4000, 3000, 3010, false, false),
-        ] {
-            stalls.on_turn(at(now), at(last_turn), at(deadline));
-            if is_drained {
-                stalls.on_drained(at(now));
-            }
-            assert_eq!(stalls.requests_held_until().is_some(), is_held, "{now}");
-        }
     }
 }
