@@ -325,9 +325,15 @@ impl Map {
         let mut parts = SmallVec::<(Option<u64>, bool), 8>::new();
         for (_, write) in self.writes_of(first) {
             budget.spend(LOOKUP_COST);
-            if write.policy == Policy::Merge && !self.is_dead(&write) {
-                parts.push((write.dies_at(), write.is_fold()));
+            if self.is_dead(&write) {
+                continue;
             }
+            if write.policy != Policy::Merge {
+                // The key then reads as its newest sibling, which a fold would change. It takes no
+                // increments either.
+                return None;
+            }
+            parts.push((write.dies_at(), write.is_fold()));
         }
         parts.sort_unstable();
         parts.chunk_by(|a, b| a.0 == b.0).find_map(|alike| {

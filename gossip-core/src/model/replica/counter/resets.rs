@@ -263,19 +263,11 @@ impl Map {
                 .filter(|it| observed.of_writer(it.writer).is_some());
             receipts = receipts.iter().chain(used).collect();
             receipts = receipts.inherit(earlier, hour, self.receipt_limits);
-            dots = self.context_of(first, Replaces::Context, |origin, it| {
-                is_reminder(it) && !self.has_value_before(first, origin, it.version)
-            });
+            dots = self.context_of(first, Replaces::Context, |_, it| is_reminder(it));
             dots.extend(ended.into_iter().map(ended_mark));
         }
         dots.extend(receipts.marks());
         Some(self.append_merge_delete(stamp, key, Replaces::Context, &dots))
-    }
-
-    /// Whether a dot of this writer and version would also cover a value, for which it has no receipt.
-    fn has_value_before(&self, first: WriteSlot, writer: Origin, version: u64) -> bool {
-        self.writes_of(first)
-            .any(|(origin, it)| origin == writer && it.version < version && it.value.is_some())
     }
 }
 

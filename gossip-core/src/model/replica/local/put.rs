@@ -335,6 +335,17 @@ impl Map {
             .writes_of(first)
             .filter(|(origin, write)| chosen(*origin, write))
         {
+            // A dot also covers its writer's earlier writes. A value among those would go without
+            // a receipt, so this write stays instead.
+            let is_spared = |(by, earlier): (Origin, Write<'_>)| {
+                by == origin
+                    && earlier.version < write.version
+                    && earlier.value.is_some()
+                    && !chosen(by, &earlier)
+            };
+            if write.replaces == Replaces::Context && self.writes_of(first).any(is_spared) {
+                continue;
+            }
             let dot = (origin, write.version);
             if is_named(origin) {
                 add_dot(&mut direct, dot);
