@@ -159,6 +159,30 @@ fn no_call_fails_if_its_busy_caller_was_paused_before_it_could_send() {
 }
 
 #[test]
+fn no_call_fails_if_its_paused_caller_learns_of_a_leave_only_later() {
+    let mut cluster = Simulation::of(3).start(serve);
+    cluster.pass(20 * SECOND);
+    assert!(call(&mut cluster, "name", "").is_ok());
+    cluster.pause(0);
+    cluster.disturb(Scope::To(hosts([0])), Effect::Cut);
+    cluster.handle(2).leave().unwrap();
+    cluster.pass(3 * SECOND);
+    cluster.heal();
+    let delay = Effect::Delay(Delay::uniform(300 * MILLI, 300 * MILLI));
+    cluster.disturb(Scope::To(hosts([0])), delay);
+    cluster.resume(0);
+    let mut callers = Callers::default();
+    for _ in 0..20 {
+        callers.start(&mut cluster, 0, async |node, number| {
+            node.call("name", number.to_string(), "", 5 * SECOND).await
+        });
+    }
+    for call in callers.finish(&mut cluster) {
+        assert!(call.result.is_ok() && call.took < 1500 * MILLI, "{call:?}");
+    }
+}
+
+#[test]
 fn a_leaving_server_repeats_the_lost_answer_of_a_slow_handler() {
     let mut cluster = idle(2);
     let (node, client) = (cluster.handle(1), cluster.handle(0));

@@ -211,6 +211,8 @@ impl Node {
     /// Handles a pong, which may answer a path MTU probe or a challenge.
     pub(super) fn on_pong(&mut self, source: Source, token: u32) {
         self.failure.on_pong(&self.env, source.sender.id, token);
+        #[cfg(feature = "unstable-hosting")]
+        self.on_target_pong(source.sender.id, token);
         #[cfg(feature = "map")]
         self.clocks.on_pong(&self.env, source.sender.id, token);
         #[cfg(feature = "map")]

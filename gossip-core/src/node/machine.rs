@@ -578,6 +578,8 @@ impl Node {
             }
             #[cfg(feature = "queries")]
             self.queries.responder.on_pause(env, gap);
+            #[cfg(feature = "unstable-hosting")]
+            self.queries.requester.on_pause(env);
         }
     }
 }

@@ -68,6 +68,15 @@ impl Node {
         released
     }
 
+    /// Handles a pong, for which calls may be waiting.
+    #[cfg(feature = "unstable-hosting")]
+    pub(super) fn on_target_pong(&mut self, from: NodeId, token: u32) {
+        let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
+        self.queries
+            .requester
+            .on_pong(env, members, effects, (from, token));
+    }
+
     /// Whether a payload for a member must travel in parts, because the path's MTU is low.
     pub(super) fn path_to(&self, to: Option<NodeId>, topic: Option<&Key>, payload: &Value) -> Path {
         if self.path_mtu.narrow() == 0 || !cfg!(feature = "map") {

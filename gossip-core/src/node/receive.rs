@@ -217,6 +217,10 @@ impl Node {
             self.shared_map
                 .on_pong(&self.env, &mut self.effects, sender.id, token);
         }
+        #[cfg(feature = "unstable-hosting")]
+        if let Some(token) = datagram.found.echo {
+            self.on_target_pong(sender.id, token);
+        }
         #[cfg(feature = "coordinates")]
         self.sample_rtt(&datagram);
         match datagram.message {

@@ -9,6 +9,8 @@
 //!   the handler's own requests never wait for it (rule Q12).
 //! - Starting, answering and ending a request take O(log n) for n open ones.
 
+#[cfg(feature = "unstable-hosting")]
+mod doubt;
 mod responses;
 mod transmission;
 
@@ -49,6 +51,8 @@ pub(crate) struct Requester {
     schedule: Schedule,
     /// The sum of the wall clock's forward steps. The monotonic clock misses a sleep of the host.
     slept: Duration,
+    #[cfg(feature = "unstable-hosting")]
+    doubt: doubt::Doubt,
 }
 
 /// The state that exists only while queries are open.
@@ -201,6 +205,8 @@ impl Requester {
             tickets: Tickets::new(key),
             schedule: Schedule::default(),
             slept: Duration::ZERO,
+            #[cfg(feature = "unstable-hosting")]
+            doubt: doubt::Doubt::default(),
         }
     }
 
@@ -361,6 +367,10 @@ impl Requester {
         target.generation = Some(record.log().generation());
         target.state = TargetState::Awaited(attempt);
         self.schedule.insert(attempt);
+        #[cfg(feature = "unstable-hosting")]
+        if query.report != Report::Events && !query.is_sent {
+            self.doubt.check(env, effects, target.id);
+        }
         let ticket = self.tickets.ticket(query.time, attempt.number);
         // Later attempts of a large request only ask for its state.
         let message = if attempt.times == 1 && query.form == Form::Large {

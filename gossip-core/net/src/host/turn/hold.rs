@@ -8,14 +8,12 @@
 use std::time::Duration;
 
 use gossip_core::Instant;
-use gossip_core::util::part;
 
 /// No server leaves within a shorter stall, because it waits for requests that are on their way.
 const MIN_OUTDATING_STALL: Duration = Duration::from_millis(250);
 
-/// A hold lasts for at least this part of the stall. A runtime may first report a full socket as
-/// empty, and peers that have closed their streams to this node must connect again.
-const STALL_PER_HOLD: u32 = 16;
+/// The shortest hold. A runtime may first report a full socket as empty.
+const MIN_HOLD: Duration = Duration::from_millis(10);
 
 /// The longest hold. Under a flood, the transport is never empty.
 const MAX_HOLD: Duration = Duration::from_millis(250);
@@ -73,10 +71,9 @@ impl RequestHold {
             return;
         };
         self.active_at = Some(now);
-        let stall = now - before;
-        if stall >= MIN_OUTDATING_STALL {
+        if now - before >= MIN_OUTDATING_STALL {
             self.hold.get_or_insert(Hold {
-                earliest_end: now + part(stall, STALL_PER_HOLD).min(MAX_HOLD),
+                earliest_end: now + MIN_HOLD,
                 latest_end: now + MAX_HOLD,
             });
         }
@@ -98,7 +95,7 @@ mod tests {
             (1005, None, false, true),
             (1200, Some(1005), false, true),
             (2000, Some(1200), true, false),
-            (2040, None, true, false),
+            (2005, None, true, false),
             (2055, None, false, false),
             (2060, None, true, true),
             (3000, Some(2060), false, false),
@@ -120,7 +117,7 @@ mod tests {
             hold.on_turn(at(0), None);
             hold.on_drained(at(0));
             assert_eq!(hold.release(at(released_at)), is_released);
-            assert_eq!(hold.end_turn(at(1600)), Some(at(1700)));
+            assert_eq!(hold.end_turn(at(1600)), Some(at(1610)));
         }
     }
 }

@@ -8,6 +8,7 @@ use crate::base::time::{Instant, part};
 use crate::context::Env;
 use crate::model::membership::{Record, Table};
 use crate::protocol::query::finished::linger;
+#[cfg(feature = "unstable-hosting")]
 use crate::protocol::query::targets::has_stopped_serving;
 use crate::wire::message::Message;
 use crate::wire::request::{GenerationTag, RequestHead, Span, Wanted};
@@ -74,7 +75,11 @@ impl Requester {
             return None;
         }
         // The target may be gone before it can refuse, whereas an unsent request is safe to retry.
-        if query.report != Report::Events && !query.is_sent && has_stopped_serving(record) {
+        #[cfg(feature = "unstable-hosting")]
+        if query.report != Report::Events
+            && !query.is_sent
+            && (has_stopped_serving(record) || self.doubt.covers(now, target.id))
+        {
             return None;
         }
         let left = u16::try_from((query.until - now).as_millis()).ok()?;
