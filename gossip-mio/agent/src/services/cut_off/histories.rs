@@ -40,9 +40,9 @@ enum Step {
     PassRemoveAfter,
 }
 
-/// `LIST_SEEDS=FIRST..END` selects other histories.
+/// `LIST_SEEDS=FIRST..END` selects other histories. CI runs more, in its optimised build.
 pub(super) fn seeds() -> Range<u64> {
-    let range = env::var("LIST_SEEDS").unwrap_or_else(|_| "0..24".to_owned());
+    let range = env::var("LIST_SEEDS").unwrap_or_else(|_| "0..2".to_owned());
     let (first, end) = range.split_once("..").unwrap();
     first.parse().unwrap()..end.parse().unwrap()
 }
