@@ -106,11 +106,44 @@ fn no_call_of_a_distant_caller_fails_while_a_server_leaves() {
     }
 }
 
+/// Three servers. Node 0 has so long an interval that it does not count a few seconds as a pause.
+fn with_patient_caller(seed: u64) -> Simulation {
+    let options = Simulation::of(3).seed(seed).each(|number, config| {
+        if number == 0 {
+            config.interval = 4 * SECOND;
+        }
+    });
+    let mut cluster = options.start(serve);
+    cluster.pass(30 * SECOND);
+    cluster
+}
+
+#[test]
+fn a_caller_that_keeps_pausing_for_longer_than_it_runs_still_calls() {
+    let delay = Delay::uniform(40 * MILLI, 40 * MILLI);
+    let mut cluster = Simulation::of(2).delay(delay).start(serve);
+    cluster.pass(20 * SECOND);
+    let (to, mut callers) = (cluster.handle(1).id(), Callers::default());
+    for cycle in 0..10 {
+        cluster.pause(0);
+        cluster.pass(2500 * MILLI);
+        cluster.resume(0);
+        if cycle < 4 {
+            callers.start(&mut cluster, 0, async move |node, _| {
+                node.request(to, "name", "", 10 * SECOND).await
+            });
+        }
+        cluster.pass(50 * MILLI);
+    }
+    for call in callers.finish(&mut cluster) {
+        assert!(call.result.is_ok(), "{call:?}");
+    }
+}
+
 #[test]
 fn no_call_fails_if_its_caller_was_paused_while_a_server_left() {
     for seed in 1..=8 {
-        let mut cluster = Simulation::of(3).seed(seed).start(serve);
-        cluster.pass(20 * SECOND);
+        let mut cluster = with_patient_caller(seed);
         assert!(call(&mut cluster, "name", "").is_ok());
         let mut callers = Callers::default();
         cluster.pause(0);
@@ -133,8 +166,7 @@ fn no_call_fails_if_its_caller_was_paused_while_a_server_left() {
 #[test]
 fn no_call_fails_if_its_busy_caller_was_paused_before_it_could_send() {
     for seed in 1..=4 {
-        let mut cluster = Simulation::of(3).seed(seed).start(serve);
-        cluster.pass(20 * SECOND);
+        let mut cluster = with_patient_caller(seed);
         assert!(call(&mut cluster, "name", "").is_ok());
         let node = cluster.handle(0);
         let calls = (0..20).map(|key| Box::pin(node.call("name", key.to_string(), "", 9 * SECOND)));

@@ -579,7 +579,7 @@ impl Node {
             #[cfg(feature = "queries")]
             self.queries.responder.on_pause(env, gap);
             #[cfg(feature = "unstable-hosting")]
-            self.queries.requester.on_pause(env);
+            self.queries.requester.on_pause(env, gap);
         }
     }
 }

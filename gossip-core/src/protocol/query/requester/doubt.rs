@@ -62,9 +62,13 @@ impl Doubt {
 }
 
 impl Requester {
-    /// Begins to doubt all targets. A loop that is always late must still get to send.
-    pub(crate) fn on_pause(&mut self, env: &Env) {
-        if self.doubt.until <= env.now {
+    /// Begins to doubt all targets after a pause of `gap`.
+    pub(crate) fn on_pause(&mut self, env: &Env, gap: Duration) {
+        // A process that keeps pausing before its pongs arrive must still get to send.
+        let mut checks = self.doubt.targets.values();
+        let was_waiting =
+            env.now - gap < self.doubt.until && checks.any(|it| *it != Check::Answered);
+        if self.doubt.until <= env.now && !was_waiting {
             self.doubt = Doubt {
                 until: env.now + env.intervals(DOUBT_INTERVALS).max(MIN_DOUBT_TIME),
                 ..Doubt::default()
