@@ -325,15 +325,9 @@ impl Map {
         let mut parts = SmallVec::<(Option<u64>, bool), 8>::new();
         for (_, write) in self.writes_of(first) {
             budget.spend(LOOKUP_COST);
-            if self.is_dead(&write) {
-                continue;
+            if write.policy == Policy::Merge && !self.is_dead(&write) {
+                parts.push((write.dies_at(), write.is_fold()));
             }
-            if write.policy != Policy::Merge {
-                // The key then reads as its newest sibling, which a fold would change. It takes no
-                // increments either.
-                return None;
-            }
-            parts.push((write.dies_at(), write.is_fold()));
         }
         parts.sort_unstable();
         parts.chunk_by(|a, b| a.0 == b.0).find_map(|alike| {
@@ -445,6 +439,9 @@ impl Map {
         let key_pos = self.writes.find(key).ok()?;
         let version = self.known(origin).checked_add(1)?;
         let log = self.open(origin)?;
+        // A key that also has a text reads as its newest sibling, which may be the fold.
+        let old = self.first_value(key_pos);
+        let watched = self.before_change(key);
         if let Some((total, context)) = &plan.fold {
             let total = total.to_string();
             let write = Write {
@@ -470,6 +467,10 @@ impl Map {
                 self.record_collected(log, version);
             }
         }
+        self.after_change(watched);
+        let new = self.first_of(key).and_then(|first| self.latest_of(first));
+        let new = new.map(|reading| reading.to_value());
+        self.queue_value_change(key, old, new, origin, stamp);
         self.raise(log, version);
         self.record_collected(log, version);
         Some(())
