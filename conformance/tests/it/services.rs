@@ -178,7 +178,10 @@ fn no_call_fails_if_its_busy_caller_was_paused_before_it_could_send() {
         }
         // More than one turn's datagrams precede the announcement.
         for _ in 0..100 {
-            cluster.handle(1).send(node.id(), "chat", "").unwrap();
+            let (peer, to) = (cluster.handle(1), node.id());
+            cluster.spawn(1, async move {
+                let _ = peer.request(to, "name", "", 100 * MILLI).await;
+            });
             cluster.pass(10 * MILLI);
         }
         cluster.handle(2).leave().unwrap();
