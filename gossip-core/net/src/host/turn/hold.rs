@@ -13,10 +13,10 @@ use gossip_core::Instant;
 const MIN_OUTDATING_STALL: Duration = Duration::from_millis(250);
 
 /// The shortest hold. A runtime may first report a full socket as empty.
-const MIN_HOLD: Duration = Duration::from_millis(10);
+const MIN_REQUEST_HOLD: Duration = Duration::from_millis(10);
 
 /// The longest hold. Under a flood, the transport is never empty.
-const MAX_HOLD: Duration = Duration::from_millis(250);
+const MAX_REQUEST_HOLD: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug)]
 struct Hold {
@@ -73,8 +73,8 @@ impl RequestHold {
         self.active_at = Some(now);
         if now - before >= MIN_OUTDATING_STALL {
             self.hold.get_or_insert(Hold {
-                earliest_end: now + MIN_HOLD,
-                latest_end: now + MAX_HOLD,
+                earliest_end: now + MIN_REQUEST_HOLD,
+                latest_end: now + MAX_REQUEST_HOLD,
             });
         }
     }

@@ -15,12 +15,12 @@ use crate::context::{Effects, Env, Members, Outgoing};
 use crate::protocol::query::schedule::Attempt;
 
 /// The intervals after which the rounds have brought the member table up to date.
-const DOUBT_INTERVALS: u32 = 2;
+const TARGET_DOUBT_INTERVALS: u32 = 2;
 /// The same for a short interval, which does not speed up new connections.
-const MIN_DOUBT_TIME: Duration = Duration::from_secs(2);
+const MIN_TARGET_DOUBT_TIME: Duration = Duration::from_secs(2);
 
 /// The minimum time between two pings to one target.
-const PING_SPACING: Duration = Duration::from_millis(50);
+const TARGET_PING_SPACING: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
@@ -47,7 +47,7 @@ impl Doubt {
             return;
         }
         if let Some(Check::Pinged(at)) = self.targets.get(&to)
-            && env.now - *at < PING_SPACING
+            && env.now - *at < TARGET_PING_SPACING
         {
             return;
         }
@@ -70,7 +70,10 @@ impl Requester {
             env.now - gap < self.doubt.until && checks.any(|it| *it != Check::Answered);
         if self.doubt.until <= env.now && !was_waiting {
             self.doubt = Doubt {
-                until: env.now + env.intervals(DOUBT_INTERVALS).max(MIN_DOUBT_TIME),
+                until: env.now
+                    + env
+                        .intervals(TARGET_DOUBT_INTERVALS)
+                        .max(MIN_TARGET_DOUBT_TIME),
                 ..Doubt::default()
             };
         }
