@@ -51,6 +51,7 @@ fn datagram_decoding_matches_the_vectors() {
                 "query-answer-too-large",
                 "query-taken",
                 "request",
+                "group-request",
                 "answer-part",
                 "direct-",
                 "broadcast-",
