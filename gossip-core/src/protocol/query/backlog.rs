@@ -35,6 +35,9 @@ struct SlowLink {
     max_bytes: usize,
     /// When the limit ends, unless the requester has a backlog then.
     until: Instant,
+    /// Until then, it also applies to an empty backlog. One that holds a single answer is empty after
+    /// each, and a loop that starts tasks would then take the whole queue.
+    bridged_until: Instant,
 }
 
 /// See the [module](self).
@@ -81,13 +84,18 @@ impl Backlog {
         // A single slow answer is no overload, and must not hold back small requests.
         if spare.is_none() && delivery.ahead > 0 {
             let max_bytes = MAX_ANSWER_BACKLOG_BYTES;
-            let link = SlowLink { max_bytes, until };
+            let link = SlowLink {
+                max_bytes,
+                until,
+                bridged_until: now,
+            };
             self.slow_links.entry(delivery.requester).or_insert(link);
         }
         let Some(link) = self.slow_links.get_mut(&delivery.requester) else {
             return;
         };
         link.until = until;
+        link.bridged_until = now + part(delivery.timeout, 8);
         link.max_bytes = if let Some(spare) = spare {
             let rise = scaled(delivery.size, spare.min(target), target);
             link.max_bytes.saturating_add(rise)
@@ -114,16 +122,18 @@ impl Backlog {
     /// Whether a requester's backlog is full, given the number of answers that handlers are about to
     /// add. Each is expected to be as large as the latest.
     ///
-    /// An empty one never is, because those handlers may be waiting for the next request.
+    /// An empty one is only briefly, because those handlers may be waiting for the next request.
     #[cfg(feature = "unstable-hosting")]
-    pub(super) fn is_full(&self, requester: Origin, coming: usize) -> bool {
+    pub(super) fn is_full(&self, now: Instant, requester: Origin, coming: usize) -> bool {
         let bytes = self.bytes_of(requester);
         let expected = bytes.saturating_add(coming.saturating_mul(self.latest_size));
         let share = MAX_SHARED_BACKLOG_BYTES.div_ceil(self.bytes.len().max(1));
         let link = self.slow_links.get(&requester);
         let would_be_late =
             link.is_some_and(|it| expected.saturating_add(self.latest_size) > it.max_bytes);
-        bytes > 0 && (would_be_late || expected >= share.min(MAX_ANSWER_BACKLOG_BYTES))
+        let is_bridged = coming > 0 && link.is_some_and(|it| now < it.bridged_until);
+        (bytes > 0 || is_bridged)
+            && (would_be_late || expected >= share.min(MAX_ANSWER_BACKLOG_BYTES))
     }
 }
 

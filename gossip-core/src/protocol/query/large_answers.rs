@@ -106,6 +106,11 @@ impl LargeAnswers {
         abandoned.map(|(token, _)| *token).collect()
     }
 
+    /// The topics whose requests may be held back.
+    pub(super) fn topics(&self) -> impl Iterator<Item = &Key> {
+        self.backlogs.keys()
+    }
+
     /// Ends the limits of idle requesters, and frees unused memory.
     pub(super) fn on_round(&mut self, now: Instant) {
         self.backlogs.retain(|_, backlog| backlog.on_round(now));

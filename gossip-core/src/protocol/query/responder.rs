@@ -576,6 +576,9 @@ impl Responder {
         if self.held.is_empty() {
             self.held = BTreeMap::new();
         }
+        for topic in self.large_answers.topics() {
+            self.topics.mark_due(topic.clone());
+        }
         self.large_answers.on_round(env.now);
         if self.open.is_empty() {
             self.open = Open::default();

@@ -69,7 +69,7 @@ impl Responder {
         // Otherwise, a loop that starts a task for each would take the whole queue at the first gap.
         let must_wait = |requester: Origin, is_held_back: bool| {
             let serving = is_held_back.then(|| self.open.taken(requester.id, topic));
-            backlog.is_some_and(|it| it.is_full(requester, serving.unwrap_or(0)))
+            backlog.is_some_and(|it| it.is_full(now, requester, serving.unwrap_or(0)))
         };
         let queued = self.topics.pop(now, topic, must_wait)?;
         let request = TakenRequest {
