@@ -251,32 +251,6 @@ fn a_handler_does_not_run_ahead_of_the_delivery_of_its_answers() {
 
 #[test]
 #[ignore = "long"]
-fn a_plain_loop_serves_no_more_large_answers_than_a_slow_link_carries() {
-    // Each link carries half of the answers, and less than a full backlog per timeout.
-    for (size, bytes_per_s) in [(MAX_MAP_VALUE, 500_000), (50_000, 250_000)] {
-        let mut servers = Servers::start(Simulation::of(2), size);
-        servers.limit_bandwidth(bytes_per_s);
-        let period = Duration::from_micros(500_000 * u64::try_from(size).unwrap() / bytes_per_s);
-        let calls = usize::try_from((60 * SECOND).as_millis() / period.as_millis()).unwrap();
-        let mut callers = Callers::default();
-        for _ in 0..calls {
-            servers.request(&mut callers, (1, "get"), 4, 5 * SECOND);
-            servers.cluster.pass(period);
-        }
-        let steady = callers.finish(&mut servers.cluster).split_off(calls / 3);
-        let errors: Vec<_> = steady
-            .iter()
-            .filter_map(|it| it.result.clone().err())
-            .collect();
-        let answered = steady.len() - errors.len();
-        let late = errors.iter().filter(|it| !it.is_retry_safe()).count();
-        let is_useful = 3 * answered >= steady.len() && 10 * late <= answered;
-        assert!(is_useful, "{answered} of {}, {late} late", steady.len());
-    }
-}
-
-#[test]
-#[ignore = "long"]
 fn a_long_rtt_or_a_pause_is_not_mistaken_for_a_slow_link() {
     for (rtt, timeout) in [(300, 1000), (150, 500), (60, 250)] {
         let delay = Delay::uniform(rtt * MILLI / 2, rtt * MILLI / 2);

@@ -289,8 +289,7 @@ impl Node {
         let has_loss = flow.on_ack(env.now, ack, lateness);
         #[cfg(feature = "queries")]
         while let Some(id) = flow.pop_delivered_call() {
-            self.queries
-                .on_delivered(env.now, peer, id, flow.base_rtt());
+            self.queries.on_delivered(peer, id);
         }
         let timeout = flow.probe_timeout().saturating_mul(2);
         let progress = (

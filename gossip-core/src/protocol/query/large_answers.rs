@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::backlog::{Backlog, Delivery};
+use super::tally::Tally;
 use crate::base::identity::Generation;
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
@@ -14,6 +14,15 @@ use crate::base::time::Instant;
 /// The maximum total size. One requester's answers of one topic may take half of what the others
 /// leave. A further answer is lost, so this is far above what the backlogs let a prompt handler reach.
 const MAX_LARGE_ANSWER_BYTES: usize = 1 << 30;
+
+/// While a requester has yet to receive this much of a topic's answers, its further requests stay in
+/// the topic's queue. A handler is usually faster than the network.
+#[cfg(feature = "unstable-hosting")]
+const MAX_ANSWER_BACKLOG_BYTES: usize = 8 << 20;
+
+/// Several requesters share the server's link, so each has at most an equal part of this.
+#[cfg(feature = "unstable-hosting")]
+const MAX_SHARED_BACKLOG_BYTES: usize = 16 << 20;
 
 /// The time without a retransmission after which a large request or answer is dropped. A requester
 /// that still waits sends one every two seconds.
@@ -27,15 +36,22 @@ pub(super) struct LargeAnswer {
     pub(super) generation: Generation,
     /// The request's deadline.
     pub(super) until: Instant,
-    pub(super) timeout: Duration,
     /// When it was given or last requested.
     pub(super) requested: Instant,
+}
+
+/// The answers of one topic.
+#[derive(Debug, Default)]
+struct Backlog {
+    /// By requester.
+    bytes: Tally<Origin>,
+    latest_size: usize,
 }
 
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct LargeAnswers {
-    answers: BTreeMap<AnswerToken, (LargeAnswer, Delivery)>,
+    answers: BTreeMap<AnswerToken, LargeAnswer>,
     bytes: usize,
     backlogs: BTreeMap<Key, Backlog>,
 }
@@ -48,50 +64,45 @@ impl LargeAnswers {
     /// Keeps an answer unless the limit is reached. Returns whether it does.
     pub(super) fn insert(&mut self, token: AnswerToken, answer: LargeAnswer) -> bool {
         let bytes = self.bytes.saturating_add(answer.payload.len());
-        let requester = Origin {
-            id: token.asker,
-            generation: answer.generation,
-        };
         let backlog = self.backlogs.get(&answer.topic);
-        let own_bytes = backlog.map_or(0, |it| it.bytes_of(requester));
+        let own_bytes = backlog.map_or(0, |it| it.bytes.get(&requester(token, &answer)));
         if bytes.saturating_add(own_bytes) > MAX_LARGE_ANSWER_BYTES {
             return false;
         }
         self.bytes = bytes;
         let backlog = self.backlogs.entry(answer.topic.clone()).or_default();
-        let size = answer.payload.len();
-        let delivery = backlog.add(answer.requested, requester, size, answer.timeout);
-        self.answers.insert(token, (answer, delivery));
+        backlog.latest_size = answer.payload.len();
+        backlog
+            .bytes
+            .add(requester(token, &answer), answer.payload.len());
+        self.answers.insert(token, answer);
         true
     }
 
     #[cfg(feature = "map")]
     pub(super) fn get(&self, token: AnswerToken, generation: Generation) -> Option<&Value> {
-        let (answer, _) = self.answers.get(&token)?;
+        let answer = self.answers.get(&token)?;
         (answer.generation == generation).then_some(&answer.payload)
     }
 
     /// Records that an answer has been requested again. Returns whether it is still kept.
     pub(super) fn on_requested(&mut self, now: Instant, token: AnswerToken) -> bool {
-        let Some((answer, _)) = self.answers.get_mut(&token) else {
+        let Some(answer) = self.answers.get_mut(&token) else {
             return false;
         };
         answer.requested = now;
         true
     }
 
-    /// Drops an answer, and returns its topic. `rtt` is as in [`Backlog::remove`].
-    pub(super) fn remove(
-        &mut self,
-        now: Instant,
-        token: AnswerToken,
-        rtt: Duration,
-    ) -> Option<Key> {
-        let (answer, delivery) = self.answers.remove(&token)?;
+    /// Drops an answer, and returns its topic.
+    pub(super) fn remove(&mut self, token: AnswerToken) -> Option<Key> {
+        let answer = self.answers.remove(&token)?;
         self.bytes = self.bytes.saturating_sub(answer.payload.len());
         let backlog = self.backlogs.get_mut(&answer.topic)?;
-        backlog.remove(now, delivery, rtt);
-        if backlog.is_empty() {
+        backlog
+            .bytes
+            .remove(&requester(token, &answer), answer.payload.len());
+        if backlog.bytes.is_empty() {
             self.backlogs.remove(&answer.topic);
         }
         Some(answer.topic)
@@ -102,25 +113,29 @@ impl LargeAnswers {
         let abandoned = self
             .answers
             .iter()
-            .filter(|(_, (it, _))| it.until.min(it.requested + ABANDONMENT_TIME) <= now);
+            .filter(|(_, it)| it.until.min(it.requested + ABANDONMENT_TIME) <= now);
         abandoned.map(|(token, _)| *token).collect()
     }
 
-    /// The topics whose requests may be held back.
-    pub(super) fn topics(&self) -> impl Iterator<Item = &Key> {
-        self.backlogs.keys()
-    }
-
-    /// Ends the limits of idle requesters, and frees unused memory.
-    pub(super) fn on_round(&mut self, now: Instant) {
-        self.backlogs.retain(|_, backlog| backlog.on_round(now));
-        if self.backlogs.is_empty() {
-            *self = Self::default();
+    /// A test of whether a requester's backlog in this topic is full, given the number of answers
+    /// that handlers are about to add. Each is expected to be as large as the latest.
+    #[cfg(feature = "unstable-hosting")]
+    pub(super) fn is_backlogged(&self, topic: &Key) -> impl Fn(Origin, usize) -> bool + use<'_> {
+        let backlog = self.backlogs.get(topic);
+        move |requester, coming| {
+            backlog.is_some_and(|backlog| {
+                let bytes = backlog.bytes.get(&requester);
+                let expected = coming.saturating_mul(backlog.latest_size);
+                let share = MAX_SHARED_BACKLOG_BYTES.div_ceil(backlog.bytes.len().max(1));
+                bytes > 0 && bytes.saturating_add(expected) >= share.min(MAX_ANSWER_BACKLOG_BYTES)
+            })
         }
     }
+}
 
-    #[cfg(feature = "unstable-hosting")]
-    pub(super) fn backlog(&self, topic: &Key) -> Option<&Backlog> {
-        self.backlogs.get(topic)
+const fn requester(token: AnswerToken, answer: &LargeAnswer) -> Origin {
+    Origin {
+        id: token.asker,
+        generation: answer.generation,
     }
 }

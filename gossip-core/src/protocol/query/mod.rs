@@ -29,7 +29,6 @@
 
 mod ages;
 mod assembly;
-mod backlog;
 mod budgets;
 mod deferred;
 pub(crate) mod diagnostic;

@@ -1,7 +1,5 @@
 //! Encodes the parts of large requests and answers, which flows deliver (rule Q11).
 
-use core::time::Duration;
-
 use super::Queries;
 use crate::base::codec::Writer;
 use crate::base::key_value::{Key, Value};
@@ -76,17 +74,11 @@ impl Queries {
     }
 
     /// Frees an answer of which the requester has acknowledged every part.
-    pub(crate) fn on_delivered(
-        &mut self,
-        now: Instant,
-        peer: Origin,
-        id: PayloadId,
-        rtt: Duration,
-    ) {
+    pub(crate) fn on_delivered(&mut self, peer: Origin, id: PayloadId) {
         if let PayloadId::Answer(ticket) = id {
             let asker = peer.id;
             self.responder
-                .drop_large_answer(now, AnswerToken { asker, ticket }, rtt);
+                .drop_large_answer(AnswerToken { asker, ticket });
         }
     }
 }

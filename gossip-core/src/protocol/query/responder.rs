@@ -462,7 +462,6 @@ impl Responder {
                 topic: open.topic,
                 generation: open.signature.generation,
                 until: open.until,
-                timeout: open.timeout,
                 requested: env.now,
             };
             if self.large_answers.insert(token, answer) {
@@ -479,7 +478,7 @@ impl Responder {
     pub(super) fn on_cancelled(&mut self, env: &Env, requester: Origin, ticket: Ticket) {
         let asker = requester.id;
         let token = AnswerToken { asker, ticket };
-        self.drop_large_answer(env.now, token, Duration::ZERO);
+        self.drop_large_answer(token);
         let Some(open) = self.open.get_mut(token) else {
             return;
         };
@@ -508,8 +507,8 @@ impl Responder {
     }
 
     /// Drops a large answer, which lets the requests behind it proceed.
-    pub(crate) fn drop_large_answer(&mut self, now: Instant, token: AnswerToken, rtt: Duration) {
-        if let Some(topic) = self.large_answers.remove(now, token, rtt) {
+    pub(crate) fn drop_large_answer(&mut self, token: AnswerToken) {
+        if let Some(topic) = self.large_answers.remove(token) {
             self.topics.mark_due(topic);
         }
     }
@@ -570,16 +569,15 @@ impl Responder {
         self.finished.on_round(env);
         self.topics.forget_old_withdrawals(env.now);
         for token in self.large_answers.abandoned(env.now) {
-            self.drop_large_answer(env.now, token, Duration::ZERO);
+            self.drop_large_answer(token);
         }
         self.held.retain(|_, (_, until)| env.now < *until);
         if self.held.is_empty() {
             self.held = BTreeMap::new();
         }
-        for topic in self.large_answers.topics() {
-            self.topics.mark_due(topic.clone());
+        if self.large_answers.is_empty() {
+            self.large_answers = LargeAnswers::default();
         }
-        self.large_answers.on_round(env.now);
         if self.open.is_empty() {
             self.open = Open::default();
         }

@@ -65,11 +65,11 @@ impl Responder {
         env: &Env,
         topic: &Key,
     ) -> Option<(TakenRequest, Option<Reply>)> {
-        let backlog = self.large_answers.backlog(topic);
+        let (is_backlogged, open) = (self.large_answers.is_backlogged(topic), &self.open);
         // Otherwise, a loop that starts a task for each would take the whole queue at the first gap.
-        let must_wait = |requester: Origin, is_held_back: bool| {
-            let serving = is_held_back.then(|| self.open.taken(requester.id, topic));
-            backlog.is_some_and(|it| it.is_full(now, requester, serving.unwrap_or(0)))
+        let must_wait = move |requester: Origin, is_held_back: bool| {
+            let serving = is_held_back.then(|| open.taken(requester.id, topic));
+            is_backlogged(requester, serving.unwrap_or(0))
         };
         let queued = self.topics.pop(now, topic, must_wait)?;
         let request = TakenRequest {
