@@ -251,7 +251,7 @@ fn a_handler_does_not_run_ahead_of_the_delivery_of_its_answers() {
 
 #[test]
 #[ignore = "long"]
-fn a_long_rtt_or_a_pause_is_not_mistaken_for_a_slow_link() {
+fn large_answers_stay_in_time_on_a_long_path() {
     for (rtt, timeout) in [(300, 1000), (150, 500), (60, 250)] {
         let delay = Delay::uniform(rtt * MILLI / 2, rtt * MILLI / 2);
         let mut servers = Servers::start(Simulation::of(2).delay(delay), 4000);

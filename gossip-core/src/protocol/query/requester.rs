@@ -583,7 +583,7 @@ impl Requester {
 
 impl Query {
     /// Whether it is a host's request that may be served. It waits for a leaving target until that has
-    /// left, because only a response tells whether it may move to another member.
+    /// left, because only a response shows whether it may move to another member.
     fn is_sent_call(&self) -> bool {
         self.is_sent && self.report != Report::Events
     }

@@ -1,7 +1,7 @@
 //! Holds outgoing requests back after a long stall of the event loop.
 //!
 //! A server may have left meanwhile. A request that is sent to it has an unknown outcome, whereas an
-//! unsent one moves to the next owner. The loop therefore first reads what its peers have to say.
+//! unsent one moves to the next owner. The loop therefore reads its pending datagrams first.
 //!
 //! Invariant: requests are released between any two holds, even if every turn is late.
 

@@ -1,6 +1,6 @@
 //! After a process pause, a call waits until its target has answered a ping (rule Q11).
 //!
-//! The target may have left meanwhile, and the news may have been lost or be on its way. A call that
+//! The target may have left meanwhile, and its status may be lost or still in transit. A call that
 //! is sent to it has an unknown outcome, whereas an unsent one moves to the next owner.
 
 use alloc::collections::BTreeMap;
