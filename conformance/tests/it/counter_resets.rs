@@ -227,6 +227,22 @@ fn a_deleted_counter_does_not_conflict_with_the_next_value() {
 }
 
 #[test]
+fn a_value_that_overtakes_the_delete_of_a_counter_is_no_conflict() {
+    let mut cluster = Cluster::of(3).form();
+    add(&mut cluster, 0, 1);
+    cluster.pass(SECOND);
+    cluster.isolate([2]);
+    cluster.delete(0, "hits");
+    cluster.pass(100 * MILLI);
+    cluster.heal();
+    cluster.put(1, "hits", "text");
+    cluster.pass(5 * SECOND);
+    assert_eq!(cluster.read(2, "hits"), ["text"]);
+    let is_conflict = |it: &Event| matches!(it, Event::Conflict { .. });
+    assert_eq!(cluster.count_events(is_conflict), 0);
+}
+
+#[test]
 fn a_counter_with_a_ttl_covers_a_fixed_window() {
     let mut cluster = Cluster::of(3).form();
     for _ in 0..2 {

@@ -167,20 +167,26 @@ impl Map {
         replaced.inherit(self.receipts_of(first), hour, limits)
     }
 
-    /// Writes a reset if the key whose writes start at `first` is a counter. Returns its version.
+    /// Writes a reset before `put`, if the key whose writes start at `first` is a counter. Returns
+    /// its version.
     pub(in crate::model::replica) fn reset_counter(
         &mut self,
         stamp: Stamp,
         first: WriteSlot,
+        put: Put<'_>,
     ) -> Option<u64> {
         if !self.has_had_merge_writes {
             return None;
         }
-        let mut writes = self.writes_of(first);
-        if !writes.any(|(origin, write)| self.needs_receipt(origin, &write)) {
+        // A peer can get the value before another writer's reset, and so still hold the counter.
+        let can_conflict = put.value.is_some() && put.policy != Policy::Merge;
+        let needs_reset = self.writes_of(first).any(|(origin, write)| {
+            let can_overtake = can_conflict && origin != self.own && write.is_reset();
+            can_overtake || self.needs_receipt(origin, &write)
+        });
+        if !needs_reset {
             return None;
         }
-        drop(writes);
         let receipts = self.observed(first, hour_of(stamp.time()), self.receipt_limits);
         let mut dots = self.context_of(first, Replaces::Own, |_, _| true);
         dots.extend(receipts.marks());

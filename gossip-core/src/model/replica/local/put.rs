@@ -137,7 +137,7 @@ impl Map {
     ) -> u64 {
         let mut key_pos = self.writes.find(key);
         if let Ok(found) = key_pos
-            && let Some(version) = self.reset_counter(stamp, self.writes.first(found))
+            && let Some(version) = self.reset_counter(stamp, self.writes.first(found), put)
         {
             if put.is_merge_delete() {
                 return version;
