@@ -202,7 +202,13 @@ impl<'a> View<'a> {
     /// The expiries that a delete ends or inherits.
     pub(super) fn expiries_to_end(&self, map: &Map) -> Vec<u64> {
         let mut ends: Vec<u64> = self.share_expiries().collect();
-        if !self.shares.is_empty() {
+        // No reset is written over erased shares alone, so the earlier ones stay as they are.
+        let is_erased = |it: &Share| {
+            !is_ahead(it.expiry, self.now) && self.history.held_by(map, it.undeleted) == 0
+        };
+        if self.shares.iter().all(is_erased) {
+            ends.clear();
+        } else {
             ends.extend(self.ended().into_iter().rev().take(MAX_INHERITED_EXPIRIES));
         }
         // A reset also replaces the texts that are concurrent with the counter (rule M29a).
