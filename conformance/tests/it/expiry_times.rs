@@ -310,8 +310,8 @@ fn a_link_that_is_slow_for_a_while_shortens_no_ttl() {
 
 #[test]
 fn a_link_that_stays_slow_backdates_no_write() {
-    for is_slow_from_start in [false, true] {
-        let delay = Delay::constant(2500 * MILLI);
+    for (delay_ms, is_slow_from_start) in [(2500, false), (2500, true), (600, false), (600, true)] {
+        let delay = Delay::constant(delay_ms * MILLI);
         let mut cluster = if is_slow_from_start {
             Cluster::of(3).delay(delay).form()
         } else {
@@ -368,6 +368,56 @@ fn a_fast_clock_is_corrected_in_a_cluster_with_writes() {
             cluster.pass(SECOND);
         }
         assert_ttl_is_exact(&mut cluster, |_| ());
+    }
+}
+
+#[test]
+fn a_restarted_node_knows_the_time_of_the_cluster_once_it_is_ready() {
+    for nodes in [3, 5, 30] {
+        for ahead_ms in [25_000, -25_000] {
+            let mut cluster = Cluster::of(nodes).form();
+            cluster.set_clock(1, ahead_ms);
+            cluster.pass(MINUTE);
+            cluster.restart(1);
+            cluster.until(SECOND, |it| it.node(1).readiness().is_ready());
+            assert_ttl_is_exact(&mut cluster, |_| ());
+        }
+    }
+}
+
+#[test]
+fn dead_voters_do_not_keep_a_node_with_another_clock_unready() {
+    let mut cluster = Cluster::of(7).form();
+    cluster.set_clock(1, 25_000);
+    cluster.pass(MINUTE);
+    (2..7).for_each(|number| cluster.crash(number));
+    cluster.restart(1);
+    cluster.until(10 * SECOND, |it| it.node(1).readiness().is_ready());
+}
+
+#[test]
+fn a_step_of_one_clock_soon_changes_no_ttl() {
+    // A step forward looks like a sleep, until peers have answered.
+    for (step_ms, wait) in [(-25_000, Duration::ZERO), (25_000, 2500 * MILLI)] {
+        let mut cluster = Cluster::of(20).form();
+        cluster.pass(3 * MINUTE);
+        cluster.set_clock(1, step_ms);
+        cluster.pass(wait);
+        assert_ttl_is_exact(&mut cluster, |_| ());
+    }
+}
+
+#[test]
+fn a_small_lead_changes_no_ttl() {
+    for (nodes, fast) in [(2, 0), (5, 0), (5, 1)] {
+        for ahead_ms in [400, 1500, 1950] {
+            let mut cluster = Cluster::of(nodes).form();
+            cluster.set_clock(fast, ahead_ms);
+            cluster.pass(2 * MINUTE);
+            assert_ttl_is_exact(&mut cluster, |_| ());
+            cluster.set_clock(fast, 0);
+            assert_ttl_is_exact(&mut cluster, |_| ());
+        }
     }
 }
 

@@ -214,7 +214,7 @@ impl Node {
         #[cfg(feature = "unstable-hosting")]
         self.on_target_pong(source.sender.id, token);
         #[cfg(feature = "map")]
-        self.clocks.on_pong(&self.env, source.sender.id, token);
+        self.on_clock_pong(source.sender.id, token);
         #[cfg(feature = "map")]
         self.shared_map
             .on_pong(&self.env, &mut self.effects, source.sender.id, token);

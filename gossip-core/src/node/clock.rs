@@ -42,7 +42,7 @@ impl Node {
         self.clocks
             .set_wall_clock(&mut self.env, &self.members, &mut self.effects, wall);
         #[cfg(feature = "map")]
-        self.shared_map.on_wall_clock_set();
+        self.shared_map.on_clock_changed();
         #[cfg(feature = "queries")]
         self.queries.requester.on_clock_step(step);
         self.recover_from_skew();
@@ -61,6 +61,24 @@ impl Node {
         self.shared_map
             .on_peer_clock(&self.env, &self.members, peer, wall);
         self.recover_from_skew();
+    }
+
+    /// Handles a pong, which may confirm the samples of peers' clocks.
+    #[cfg(feature = "map")]
+    pub(super) fn on_clock_pong(&mut self, peer: NodeId, token: u32) {
+        if self.clocks.on_pong(&self.env, &self.members, peer, token) {
+            self.shared_map.on_clock_changed();
+        }
+    }
+
+    /// Asks peers for their clocks, if TTLs need them.
+    #[cfg(feature = "map")]
+    pub(super) fn review_clock_inquiry(&mut self) {
+        self.clocks
+            .review_inquiry(&self.env, &self.members, &mut self.effects);
+        if self.clocks.awaits_voters() {
+            self.anti_entropy.on_skew();
+        }
     }
 
     /// Repairs the state that others would reject, if the clock was ahead and is now correct.

@@ -5,6 +5,7 @@
 
 use super::challenge::StepTrust;
 use super::machine::Node;
+use crate::protocol::anti_entropy::step::needs_correction;
 
 use crate::base::memory_budget::MemoryBudget;
 use crate::base::origin::Origin;
@@ -65,7 +66,11 @@ impl Node {
                 self.shared_map.on_matching_syn(&self.members, datagram);
             }
             // A node with the same table as a member has learned it, whichever of them initiated.
-            return self.on_join_progress(JoinProgress::CompleteWithVotes);
+            self.on_join_progress(JoinProgress::CompleteWithVotes);
+            let clock = datagram.found.clock;
+            if !clock.is_some_and(|it| needs_correction(&self.env, it)) {
+                return;
+            }
         }
         let peer = source.sender.id;
         if head.is_last() {

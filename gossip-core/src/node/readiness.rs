@@ -162,6 +162,7 @@ impl Node {
         #[cfg(feature = "map")]
         if !self.emulates_no_map() {
             (self.shared_map).review_sync(&self.env, &mut self.members, &mut self.effects);
+            self.review_clock_inquiry();
         }
         let is_first = self
             .local
@@ -184,9 +185,14 @@ impl Node {
 
     #[cfg(feature = "map")]
     fn map_sync(&self) -> MapSync {
-        match self.emulates_no_map() {
-            true => MapSync::Synced,
-            false => self.shared_map.sync_progress(),
+        if self.emulates_no_map() {
+            return MapSync::Synced;
+        }
+        // TTLs need the cluster's time as much as its map.
+        let lacks_time = self.clocks.awaits_voters() && !self.local.was_ready();
+        match self.shared_map.sync_progress() {
+            MapSync::Synced if lacks_time => MapSync::Pending,
+            progress => progress,
         }
     }
 

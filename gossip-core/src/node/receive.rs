@@ -213,7 +213,7 @@ impl Node {
         // A member that has contacted this node, typically as its seed, answers a ping with a SYN.
         #[cfg(feature = "map")]
         if let Some(token) = datagram.found.echo {
-            self.clocks.on_pong(&self.env, sender.id, token);
+            self.on_clock_pong(sender.id, token);
             self.shared_map
                 .on_pong(&self.env, &mut self.effects, sender.id, token);
         }

@@ -160,7 +160,7 @@ impl Node {
         node.review_join();
         #[cfg(feature = "map")]
         {
-            node.shared_map.on_wall_clock_set();
+            node.shared_map.on_clock_changed();
             node.hide_expired();
             node.apply_effects();
         }

@@ -21,7 +21,7 @@ use super::staging::Sent;
 use crate::base::compact::ShortList;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
-use crate::base::time::UnixTime;
+use crate::base::time::{MAX_NETWORK_DELAY, UnixTime};
 use crate::context::{Env, Members, Planned};
 use crate::model::member_log::table_hash::{REGION_DIGEST_BYTES, Salt};
 use crate::model::membership::Record;
@@ -221,11 +221,11 @@ impl ExchangeStep {
         self.overlay == self.theirs() || self.narrows || self.head.extent != Extent::Whole
     }
 
-    /// Adds the local clock to the response to a SYN if the sender's clock is skewed, or if the
+    /// Adds the local clock to the response to a SYN if the sender's clock differs, or if the
     /// sender is unknown, which may be due to skew (rule C1).
     pub(super) fn plan_clock(&mut self, env: &Env, theirs: Option<UnixTime>) {
-        let is_skewed = theirs.is_some_and(|theirs| is_skewed(env, theirs));
-        if self.head.leg == FIRST_EXCHANGE_STEP && (is_skewed || self.is_stranger) {
+        let differs = theirs.is_some_and(|it| is_skewed(env, it) || needs_correction(env, it));
+        if self.head.leg == FIRST_EXCHANGE_STEP && (differs || self.is_stranger) {
             self.plan.push(Planned::Clock);
         }
     }
@@ -500,9 +500,19 @@ impl ExchangeStep {
 
 /// Whether a time differs from the local clock by more than half of `max_clock_skew`.
 pub(crate) fn is_skewed(env: &Env, theirs: UnixTime) -> bool {
+    clock_distance(env, theirs).saturating_mul(2) > env.config.max_clock_skew
+}
+
+/// Whether a peer's clock differs by more than a delay, but so little that TTLs can follow the
+/// majority (rule M4). One of the two nodes then needs samples.
+pub(crate) fn needs_correction(env: &Env, theirs: UnixTime) -> bool {
+    let distance = clock_distance(env, theirs);
+    distance > MAX_NETWORK_DELAY && distance <= env.config.max_clock_skew
+}
+
+fn clock_distance(env: &Env, theirs: UnixTime) -> Duration {
     let own = env.clock.wall(env.now).as_millis();
-    let by = Duration::from_millis(own.abs_diff(theirs.as_millis()));
-    by.saturating_mul(2) > env.config.max_clock_skew
+    Duration::from_millis(own.abs_diff(theirs.as_millis()))
 }
 
 /// The maximum size, in bytes, of all datagrams of one exchange message together.

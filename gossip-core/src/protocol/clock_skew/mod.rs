@@ -2,9 +2,13 @@
 
 #[cfg(feature = "map")]
 mod delay_check;
+#[cfg(feature = "map")]
+mod inquiry;
 mod samples;
 #[cfg(feature = "map")]
 mod steady_offset;
+#[cfg(feature = "map")]
+mod ttl_time;
 mod voters;
 
 use alloc::vec::Vec;
@@ -19,18 +23,16 @@ use crate::context::{Effects, Env, Members};
 use crate::model::membership::MemberState;
 #[cfg(feature = "map")]
 use delay_check::DelayCheck;
+#[cfg(feature = "map")]
+use inquiry::Inquiry;
 use samples::{OwnClock, PeerClocks};
 #[cfg(feature = "map")]
-use steady_offset::{Basis, SteadyOffset};
+use steady_offset::SteadyOffset;
 use voters::Voters;
 
 /// The intervals for which a doubtful sample still counts against the local clock (rule C2b). While
 /// clocks disagree, every round renews samples, so a reachable peer replaces it in that time.
 const DOUBTFUL_SAMPLE_INTERVALS: u32 = 10;
-
-/// A clock that is behind the peers' by at most this much decides expiry by itself.
-#[cfg(feature = "map")]
-const TOLERATED_LAG: Duration = Duration::from_millis(250);
 
 /// The estimate of how the local wall clock relates to the cluster's.
 #[derive(Debug, Default)]
@@ -47,6 +49,8 @@ pub(crate) struct ClockSkew {
     steady: SteadyOffset,
     #[cfg(feature = "map")]
     delay: DelayCheck,
+    #[cfg(feature = "map")]
+    inquiry: Inquiry,
 }
 
 impl ClockSkew {
@@ -191,12 +195,19 @@ impl ClockSkew {
     ) {
         let before = env.clock.wall(env.now);
         env.clock.set(env.now, wall);
-        if self.samples.record_step(env.now, env.own_id, before, wall) {
-            #[cfg(feature = "map")]
-            {
-                self.steady = SteadyOffset::default();
+        let is_step = self.samples.record_step(env.now, env.own_id, before, wall);
+        #[cfg(feature = "map")]
+        {
+            let by_ms = wall.as_millis().wrapping_sub(before.as_millis());
+            if is_step {
+                self.steady.on_step(by_ms.cast_signed());
+                self.inquiry.on_step();
+            } else {
+                self.steady.on_adjustment(by_ms.cast_signed());
             }
         }
+        #[cfg(not(feature = "map"))]
+        let _ = is_step;
         self.review_own_clock(env, members, effects);
     }
 
@@ -219,131 +230,6 @@ impl ClockSkew {
             wall.as_millis()
                 .saturating_add_signed(ahead.saturating_neg()),
         )
-    }
-
-    /// Passes the median on after a sample, unless a slow link may explain it.
-    #[cfg(feature = "map")]
-    fn update_steady_offset(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        effects: &mut Effects,
-        (peer, wall): (NodeId, UnixTime),
-    ) {
-        let Some((median, basis)) = self.median(env, members) else {
-            return;
-        };
-        let lag = Duration::from_millis(median.min(0).unsigned_abs());
-        let may_be_delay = lag > samples::MAX_NETWORK_DELAY;
-        // A nearby peer says nothing about the link to the others.
-        let is_peer_behind =
-            wall.saturating_add(samples::MAX_NETWORK_DELAY) < env.clock.wall(env.now);
-        if may_be_delay && is_peer_behind && members.table.is_live(peer) {
-            self.delay.start(env, effects, peer);
-        }
-        if !may_be_delay || self.delay.has_passed(env) {
-            self.steady.on_median(env, median, basis);
-        } else {
-            self.steady.on_doubtful_median();
-        }
-    }
-
-    /// The median of all clocks less the local one, in milliseconds, if a majority is known.
-    #[cfg(feature = "map")]
-    fn median(&self, env: &Env, members: &Members) -> Option<(i64, Basis)> {
-        let voters = self.voters.count(env, members);
-        // A step may have been a sleep, after which old datagrams are still queued.
-        let samples = self.samples.since_step(env.config.interval);
-        let offsets = samples.offsets_with_own(env.now, env.clock.wall(env.now));
-        if offsets.len().saturating_mul(2) <= voters.saturating_add(1) {
-            return None;
-        }
-        match *offsets.as_slice() {
-            [earlier, later] => {
-                let has_third_member = members.table.len() > 2;
-                let lead_ms = if has_third_member {
-                    later.unsigned_abs()
-                } else {
-                    0
-                };
-                Some((earlier, Basis::LonePeer { lead_ms }))
-            }
-            [_, _, _, ..] => {
-                // Both halves of a tie must choose alike. The later clock shortens no TTL.
-                let median = offsets.get(offsets.len().div_euclid(2))?;
-                Some((*median, Basis::Majority))
-            }
-            [] | [_] => None,
-        }
-    }
-
-    /// Handles a pong, which may show that the link is not slow.
-    #[cfg(feature = "map")]
-    pub(crate) fn on_pong(&mut self, env: &Env, from: NodeId, token: u32) {
-        self.delay.on_pong(env, from, token);
-    }
-
-    /// The time at which a TTL begins (rule M4).
-    ///
-    /// While a third member is away, that is the later of the two clocks. The peer may still read by
-    /// the former majority's time, and the next majority may confirm either clock.
-    #[cfg(feature = "map")]
-    pub(crate) fn ttl_start(&self, env: &Env) -> UnixTime {
-        let time = self.corrected_time(env);
-        let Some(Basis::LonePeer { lead_ms }) = self.steady.get(env).map(|it| it.basis) else {
-            return time;
-        };
-        let lead = Duration::from_millis(lead_ms);
-        if lead > TOLERATED_LAG && lead <= env.config.max_clock_skew {
-            time.saturating_add(lead)
-        } else {
-            time
-        }
-    }
-
-    /// The local time, unless a majority outvotes it within the allowed skew.
-    #[cfg(feature = "map")]
-    fn corrected_time(&self, env: &Env) -> UnixTime {
-        let own = env.clock.wall(env.now);
-        let estimate = self.steady.get(env);
-        let Some(estimate) = estimate.filter(|it| it.basis == Basis::Majority) else {
-            return own;
-        };
-        let offset = estimate.offset_ms;
-        // Samples are as old as their datagrams, so a correct clock seems to be ahead.
-        let tolerance = if offset < 0 {
-            samples::MAX_NETWORK_DELAY
-        } else {
-            TOLERATED_LAG
-        };
-        let distance = Duration::from_millis(offset.unsigned_abs());
-        if distance > tolerance && distance <= env.config.max_clock_skew {
-            UnixTime::from_millis(own.as_millis().saturating_add_signed(offset))
-        } else {
-            own
-        }
-    }
-
-    /// The time by which reads decide expiry (rule M4): the corrected local one, or that of the peers
-    /// if it is earlier.
-    #[cfg(feature = "map")]
-    pub(crate) fn expiry_time(&self, env: &Env, members: &Members) -> UnixTime {
-        let own = env.clock.wall(env.now);
-        let peers = match self.steady.get(env).map(|it| it.offset_ms) {
-            Some(offset) => UnixTime::from_millis(own.as_millis().saturating_add_signed(offset)),
-            None => self.cluster_time(env, members),
-        };
-        if peers.saturating_add(samples::MAX_NETWORK_DELAY) < own {
-            peers
-        } else {
-            self.corrected_time(env)
-        }
-    }
-
-    /// Whether the time of TTLs has changed from a majority's to the earlier of two clocks.
-    #[cfg(feature = "map")]
-    pub(crate) fn has_lost_majority(&self) -> bool {
-        self.steady.has_lost_majority()
     }
 
     /// How far the local clock has jumped forward since a peer last agreed with it.

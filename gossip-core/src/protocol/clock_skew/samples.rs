@@ -14,16 +14,13 @@ use core::time::Duration;
 use crate::api::event::ClockDeviation;
 use crate::base::compact;
 use crate::base::identity::NodeId;
-use crate::base::time::{Instant, UnixTime, part};
+use crate::base::time::{Instant, MAX_NETWORK_DELAY, UnixTime, part};
 
 /// The maximum number of samples. It takes five skewed clocks out of nine to move the median.
 pub(super) const MAX_CLOCK_SAMPLES: usize = 9;
 
 /// How long a sample is kept. A monotonic clock drifts by less than a second in that time.
 const CLOCK_SAMPLE_TTL: Duration = Duration::from_mins(10);
-
-/// The maximum expected delay of a datagram.
-pub(super) const MAX_NETWORK_DELAY: Duration = Duration::from_secs(2);
 
 /// A sample of a peer's clock.
 #[derive(Clone, Copy, Debug)]

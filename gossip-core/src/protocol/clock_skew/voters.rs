@@ -77,11 +77,13 @@ impl Voters {
         self.audience != Audience::All && lacks_map(members, id)
     }
 
-    /// The number of live voters, up to [`MAX_CLOCK_SAMPLES`].
+    /// The live voters, up to [`MAX_CLOCK_SAMPLES`].
+    pub(super) fn iter(self, env: &Env, members: &Members) -> impl Iterator<Item = NodeId> {
+        peers(env, members, self.audience).take(self.max.unwrap_or(MAX_CLOCK_SAMPLES))
+    }
+
     pub(super) fn count(self, env: &Env, members: &Members) -> usize {
-        peers(env, members, self.audience)
-            .take(self.max.unwrap_or(MAX_CLOCK_SAMPLES))
-            .count()
+        self.iter(env, members).count()
     }
 
     /// As [`Voters::count`], without the `silent` members.

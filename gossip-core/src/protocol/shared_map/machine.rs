@@ -189,7 +189,7 @@ impl SharedMap {
         self.expiry_clock.on_clock_reading();
     }
 
-    pub(crate) const fn on_wall_clock_set(&mut self) {
+    pub(crate) const fn on_clock_changed(&mut self) {
         self.expiry_clock.on_clock_reading();
     }
 
