@@ -40,7 +40,8 @@ fn silence_adds_up_across_the_pauses_of_an_observer() {
     let mut cluster = members(7).form();
     (0..3).for_each(|_| pause_others(&mut cluster, 1500 * MILLI));
     cluster.crash(VICTIM);
-    (0..3).for_each(|_| pause_others(&mut cluster, 1500 * MILLI));
+    (0..2).for_each(|_| pause_others(&mut cluster, 1500 * MILLI));
+    cluster.pass(1500 * MILLI);
     assert!(is_detected(&cluster));
     assert_no_other_down(&cluster);
 }

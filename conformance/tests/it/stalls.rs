@@ -249,12 +249,28 @@ fn the_survivor_of_a_pair_does_not_wait() {
 #[test]
 #[ignore = "long"]
 fn a_node_that_cannot_receive_stops_proving_that_it_can() {
-    for (pause, limit) in [(1.4, 6000), (3.5, 8100)] {
+    for (pause, limit) in [(1.4, 3800), (3.5, 5800)] {
         for seed in 0..10 {
             let options = Cluster::of(10).config(|it| it.acceptable_pause = pause);
             let mut cluster = options.seed(seed).warm_up(70 * SECOND).form();
             cluster.disturb(Scope::To(hosts([9])), Effect::Cut);
             cluster.until(limit * MILLI, |it| it.is_whole(&Vec::from_iter(0..9)));
+        }
+    }
+}
+
+#[test]
+fn a_member_that_receives_nothing_for_four_seconds_stays_up() {
+    for count in [2, 3, 10] {
+        for phase in 0..10 {
+            let warm_up = 70 * SECOND + phase * 100 * MILLI;
+            let options = Cluster::of(count).seed(phase.into());
+            let mut cluster = options.warm_up(warm_up).form();
+            cluster.disturb(Scope::To(hosts([1])), Effect::Cut);
+            cluster.pass(4 * SECOND);
+            cluster.heal();
+            cluster.pass(10 * SECOND);
+            assert_eq!(cluster.downs(), [].into(), "{count} members, phase {phase}");
         }
     }
 }

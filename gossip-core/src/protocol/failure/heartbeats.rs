@@ -117,7 +117,7 @@ impl Failure {
             flaps::on_heard(env, observation);
             let is_first = observation.heard().is_none();
             if sign == Sign::ReciprocalPing {
-                observation.suspend_sampling();
+                observation.on_reciprocal_ping(env.now, env.config.interval);
             }
             let change = if hears {
                 observation.shows_hearing(env.now)

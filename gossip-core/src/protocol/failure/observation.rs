@@ -5,7 +5,8 @@
 //!
 //! - A message that proves that the member hears this node is always evidence of liveness. Any
 //!   other message is evidence only for a while after the last such proof (or after the
-//!   start of the observation), and never in `Silent`. Only heartbeats are samples.
+//!   start of the observation), and never in `Silent` or after a reciprocal ping. Only heartbeats
+//!   are samples.
 //! - *Overdue*: the heartbeat is late, and the node pings the member once. If only the heartbeat
 //!   was lost, the response arrives a second before the member would be suspected, and a subsequent
 //!   pause does not add to the loss.
@@ -364,10 +365,10 @@ impl Observation {
     }
 
     /// Records a message that does not prove that the member hears this node. It is evidence of
-    /// liveness only if the member has given such proof at or after `since`.
+    /// liveness only if the member has given such proof at or after `since`, and not revoked it.
     pub(super) fn sends(&mut self, now: Instant, since: Instant) -> LivenessChange {
         debug_assert!(!self.is_silent(), "only hearing ends a silence");
-        if self.last_hearing < since {
+        if self.is_deaf || self.last_hearing < since {
             self.silence.has_messages = true;
             return LivenessChange::None;
         }
@@ -377,10 +378,10 @@ impl Observation {
     /// For how long after a proof that the member hears this node any message counts: until loss
     /// cannot explain the absence of the next proof. `node_loss` covers all neighbours.
     pub(super) fn hearing_time(&self, node_loss: Loss, interval: Duration) -> Duration {
-        let intervals = match self.is_reordered {
-            true => MAX_HEARING_INTERVALS,
-            false if self.is_deaf => 0,
-            false => self.loss.longest_run().max(node_loss.longest_run()),
+        let intervals = if self.is_reordered {
+            MAX_HEARING_INTERVALS
+        } else {
+            self.loss.longest_run().max(node_loss.longest_run())
         };
         interval
             .saturating_mul(intervals)
@@ -428,12 +429,15 @@ impl Observation {
 
     /// Discounts a process pause of `gap` from the member's silence.
     ///
-    /// Messages sent during the pause may still be queued, so the member gets more time. It does
-    /// only once per silence, or a process that keeps pausing would never vote (rule F48).
+    /// Messages sent during the pause may still be queued, so the member gets more time. Only the
+    /// first pause of a silence counts: by the second, the queue has been read and held nothing from
+    /// the member (rule F48).
     pub(super) fn discount_pause(&mut self, now: Instant, gap: Duration, interval: Duration) {
         self.last_hearing = (self.last_hearing + gap).min(now);
-        self.silent_from = (self.silent_from + gap).min(now);
         let is_first = !core::mem::replace(&mut self.silence.has_paused, true);
+        if is_first {
+            self.silent_from = (self.silent_from + gap).min(now);
+        }
         match self.state {
             ObservationState::Alive if is_first => {
                 let max = self
@@ -591,12 +595,20 @@ impl Observation {
         self.silent_since().is_some()
     }
 
-    /// Records that the member finds this node silent. It sends no heartbeats meanwhile, so the gap
+    /// Records that the member does not hear this node. It sends no heartbeats meanwhile, so the gap
     /// is not loss.
-    pub(super) const fn suspend_sampling(&mut self) {
+    ///
+    /// It took the member more than an `interval` to notice, so its last heartbeat proved nothing.
+    pub(super) fn on_reciprocal_ping(&mut self, now: Instant, interval: Duration) {
         self.is_deaf = true;
         self.last_beat = None;
         self.counter = None;
+        let deaf_from = (now - interval.saturating_mul(2)).max(self.observed_from);
+        self.silent_from = self.silent_from.min(deaf_from);
+        // The pong to this ping does what the ping for an overdue heartbeat would.
+        if self.state == ObservationState::Alive && now >= self.overdue_at() {
+            self.state = ObservationState::Overdue;
+        }
     }
 
     /// When this node found the member silent, if it is.
