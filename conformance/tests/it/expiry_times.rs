@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use conformance::sim::Durability;
 use conformance::sim::network::{Delay, Effect, Scope};
-use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, key, value};
+use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, hosts, key, value};
 use gossip_core::{Command, Event, Policy};
 
 fn put_for(cluster: &mut Cluster, number: usize, name: &str, ttl: Duration) {
@@ -375,35 +375,77 @@ fn a_fast_clock_is_corrected_in_a_cluster_with_writes() {
 fn a_restarted_node_knows_the_time_of_the_cluster_once_it_is_ready() {
     for nodes in [3, 5, 30] {
         for ahead_ms in [25_000, -25_000] {
-            let mut cluster = Cluster::of(nodes).form();
+            let mut cluster = Cluster::of(nodes).seeds([0]).form();
             cluster.set_clock(1, ahead_ms);
             cluster.pass(MINUTE);
+            cluster.leave(1);
+            cluster.pass(5 * SECOND);
             cluster.restart(1);
-            cluster.until(SECOND, |it| it.node(1).readiness().is_ready());
+            let is_ready = (0..1000).any(|_| {
+                cluster.pass(MILLI);
+                cluster.node(1).readiness().is_ready()
+            });
+            assert!(is_ready, "{nodes} nodes, {ahead_ms} ms");
             assert_ttl_is_exact(&mut cluster, |_| ());
         }
     }
 }
 
 #[test]
-fn dead_voters_do_not_keep_a_node_with_another_clock_unready() {
-    let mut cluster = Cluster::of(7).form();
-    cluster.set_clock(1, 25_000);
-    cluster.pass(MINUTE);
-    (2..7).for_each(|number| cluster.crash(number));
-    cluster.restart(1);
-    cluster.until(10 * SECOND, |it| it.node(1).readiness().is_ready());
+fn a_link_that_hides_the_time_of_the_cluster_delays_readiness_only_for_a_while() {
+    let delay = Delay::constant(2500 * MILLI);
+    let mut cluster = Cluster::of(3).spare(1).delay(delay).form();
+    cluster.start(3);
+    cluster.until(MINUTE, |it| it.node(3).readiness().is_ready());
 }
 
 #[test]
 fn a_step_of_one_clock_soon_changes_no_ttl() {
-    // A step forward looks like a sleep, until peers have answered.
-    for (step_ms, wait) in [(-25_000, Duration::ZERO), (25_000, 2500 * MILLI)] {
+    for step_ms in [-25_000, 25_000] {
         let mut cluster = Cluster::of(20).form();
         cluster.pass(3 * MINUTE);
         cluster.set_clock(1, step_ms);
-        cluster.pass(wait);
+        cluster.pass(2500 * MILLI);
         assert_ttl_is_exact(&mut cluster, |_| ());
+    }
+}
+
+#[test]
+fn a_step_of_all_clocks_changes_no_later_ttl() {
+    for step_ms in [-25_000, 25_000] {
+        let mut cluster = Cluster::of(5).form();
+        cluster.pass(MINUTE);
+        (cluster.numbers()).for_each(|number| cluster.set_clock(number, step_ms));
+        cluster.pass(100 * MILLI);
+        put_for(&mut cluster, 1, "lease", MINUTE);
+        let expiry = cluster.node(1).wall_clock().saturating_add(MINUTE);
+        let read = cluster.node(1).get(&key("lease")).unwrap();
+        assert_eq!(read.expires_at, Some(expiry), "{step_ms}");
+    }
+}
+
+#[test]
+fn a_node_that_reads_its_datagrams_late_keeps_its_right_clock() {
+    for is_throttled in [false, true] {
+        let mut cluster = Cluster::of(5).form();
+        if !is_throttled {
+            let delay = Effect::Delay(Delay::uniform(1500 * MILLI, 1600 * MILLI));
+            cluster.disturb(Scope::To(hosts([1])), delay);
+        }
+        for second in 0..300 {
+            if is_throttled {
+                cluster.pause(1);
+                cluster.pass(900 * MILLI);
+                cluster.resume(1);
+            }
+            cluster.pass(if is_throttled { 100 * MILLI } else { SECOND });
+            let node = cluster.node(1);
+            assert_eq!(
+                node.ttl_start(),
+                node.wall_clock(),
+                "{second} s, {is_throttled}"
+            );
+        }
     }
 }
 

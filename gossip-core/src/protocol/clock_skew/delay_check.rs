@@ -1,14 +1,14 @@
 //! Tells a slow link from peers whose clocks are behind (rule M4).
 //!
-//! Both give samples that are before the local clock. Only a slow link also delays a pong.
-
-use core::time::Duration;
+//! Both give samples that are before the local clock. Only a slow link also delays a pong. A
+//! small difference is too close to the RTT for that, but a peer can tell: no delay makes this
+//! node's clock seem ahead there.
 
 use crate::base::identity::NodeId;
 use crate::base::time::{Instant, MAX_NETWORK_DELAY};
 use crate::context::{Effects, Env};
 
-/// How long a prompt pong counts. It is renewed after half of that.
+/// How long a prompt pong or a peer's report counts. A pong is renewed after half of that.
 const VALID_INTERVALS: u32 = 20;
 
 #[derive(Clone, Copy, Debug)]
@@ -22,20 +22,31 @@ struct Ping {
 #[derive(Debug, Default)]
 pub(super) struct DelayCheck {
     ping: Option<Ping>,
-    /// When a ping was last answered within [`MAX_NETWORK_DELAY`], and its RTT.
-    answered: Option<(Instant, Duration)>,
+    /// When a ping was last answered within [`MAX_NETWORK_DELAY`].
+    answered: Option<Instant>,
+    /// When a peer has last responded to a SYN with an earlier clock (rule C1).
+    lead_reported: Option<Instant>,
 }
 
 impl DelayCheck {
-    /// Whether the network's delay is known to be less than `lag`.
-    pub(super) fn is_less_than(&self, env: &Env, lag: Duration) -> bool {
-        self.rtt_within(env, VALID_INTERVALS)
-            .is_some_and(|rtt| rtt < lag)
+    /// Whether the network's delay is known to be within [`MAX_NETWORK_DELAY`].
+    pub(super) fn has_passed(&self, env: &Env) -> bool {
+        self.is_answered_within(env, VALID_INTERVALS)
     }
 
-    fn rtt_within(&self, env: &Env, intervals: u32) -> Option<Duration> {
-        let (at, rtt) = self.answered?;
-        (env.now - at <= env.intervals(intervals)).then_some(rtt)
+    pub(super) const fn on_lead_report(&mut self, env: &Env) {
+        self.lead_reported = Some(env.now);
+    }
+
+    /// Whether a peer has recently found the local clock ahead of its own.
+    pub(super) fn is_lead_confirmed(&self, env: &Env) -> bool {
+        self.lead_reported
+            .is_some_and(|at| env.now - at <= env.intervals(VALID_INTERVALS))
+    }
+
+    fn is_answered_within(&self, env: &Env, intervals: u32) -> bool {
+        self.answered
+            .is_some_and(|at| env.now - at <= env.intervals(intervals))
     }
 
     fn awaited(&self, env: &Env) -> Option<Ping> {
@@ -45,9 +56,7 @@ impl DelayCheck {
 
     /// Pings a peer, unless a pong is awaited or recent.
     pub(super) fn start(&mut self, env: &Env, effects: &mut Effects, to: NodeId) {
-        let is_fresh = self
-            .rtt_within(env, VALID_INTERVALS.div_euclid(2))
-            .is_some();
+        let is_fresh = self.is_answered_within(env, VALID_INTERVALS.div_euclid(2));
         if !is_fresh && self.awaited(env).is_none() {
             self.ping = Some(Ping {
                 to,
@@ -59,12 +68,12 @@ impl DelayCheck {
 
     /// Returns whether the pong was awaited.
     pub(super) fn on_pong(&mut self, env: &Env, from: NodeId, token: u32) -> bool {
-        let is_answered = |it: &Ping| it.to == from && it.token == token;
-        let Some(ping) = self.awaited(env).filter(is_answered) else {
-            return false;
-        };
-        self.ping = None;
-        self.answered = Some((env.now, env.now - ping.sent));
-        true
+        let is_answer = |it: Ping| it.to == from && it.token == token;
+        let was_awaited = self.awaited(env).is_some_and(is_answer);
+        if was_awaited {
+            self.ping = None;
+            self.answered = Some(env.now);
+        }
+        was_awaited
     }
 }

@@ -200,7 +200,7 @@ impl ClockSkew {
         {
             let by_ms = wall.as_millis().wrapping_sub(before.as_millis());
             if is_step {
-                self.steady.on_step(by_ms.cast_signed());
+                self.steady = SteadyOffset::default();
                 self.inquiry.on_step();
             } else {
                 self.steady.on_adjustment(by_ms.cast_signed());

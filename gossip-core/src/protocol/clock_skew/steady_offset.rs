@@ -42,7 +42,7 @@ impl Estimate {
     }
 }
 
-/// The estimate since the local clock last stepped forward.
+/// The estimate since the local clock last stepped.
 #[derive(Debug, Default)]
 pub(super) struct SteadyOffset {
     estimate: Option<Estimate>,
@@ -67,18 +67,6 @@ impl SteadyOffset {
     /// Restarts the wait for lower medians.
     pub(super) const fn on_doubtful_median(&mut self) {
         self.lower = None;
-    }
-
-    /// Handles a step of the wall clock. One forward may have been a sleep, during which the
-    /// cluster's time has advanced as well.
-    pub(super) fn on_step(&mut self, by_ms: i64) {
-        self.lower = None;
-        match &mut self.estimate {
-            Some(estimate) if by_ms < 0 && estimate.basis == Basis::Majority => {
-                estimate.offset_ms = estimate.offset_ms.saturating_sub(by_ms);
-            }
-            _ => *self = Self::default(),
-        }
     }
 
     /// Handles a small change of the wall clock, as far as it corrects the offset.

@@ -5,11 +5,8 @@ use core::time::Duration;
 use super::ClockSkew;
 use super::steady_offset::Basis;
 use crate::base::identity::NodeId;
-use crate::base::time::{MAX_NETWORK_DELAY, UnixTime};
+use crate::base::time::{MAX_NETWORK_DELAY, TOLERATED_OFFSET, UnixTime};
 use crate::context::{Effects, Env, Members};
-
-/// A clock that differs from the cluster's time by at most this much decides expiry by itself.
-const TOLERATED_OFFSET: Duration = Duration::from_millis(250);
 
 impl ClockSkew {
     /// Updates the estimate after a sample of `peer`.
@@ -26,29 +23,30 @@ impl ClockSkew {
         let Some((median, basis)) = self.median(env, members) else {
             return;
         };
-        let lag = lag_of(median);
         // A nearby peer says nothing about the link to the others.
-        let min_lag = if lag > MAX_NETWORK_DELAY {
-            MAX_NETWORK_DELAY
-        } else {
-            TOLERATED_OFFSET
-        };
-        let is_peer_behind = wall.saturating_add(min_lag) < env.clock.wall(env.now);
-        if lag > TOLERATED_OFFSET && is_peer_behind && members.table.is_live(peer) {
+        let is_peer_behind = wall.saturating_add(MAX_NETWORK_DELAY) < env.clock.wall(env.now);
+        if lag_of(median) > MAX_NETWORK_DELAY && is_peer_behind && members.table.is_live(peer) {
             self.delay.start(env, effects, peer);
         }
         self.on_median(env, median, basis);
     }
 
+    /// Handles the clock in a response. A member that knows this node adds it only if it differs.
+    pub(crate) fn on_responded_clock(&mut self, env: &Env, wall: UnixTime) {
+        if wall.saturating_add(TOLERATED_OFFSET) < env.clock.wall(env.now) {
+            self.delay.on_lead_report(env);
+        }
+    }
+
     /// Passes a median on, unless a slow link may explain it.
     fn on_median(&mut self, env: &Env, median: i64, basis: Basis) {
         let lag = lag_of(median);
-        if lag <= TOLERATED_OFFSET || self.delay.is_less_than(env, lag) {
-            self.steady.on_median(env, median, basis);
-        } else if lag <= MAX_NETWORK_DELAY {
-            self.steady.on_delayed_median(env, median, basis);
-        } else {
+        if lag > MAX_NETWORK_DELAY && !self.delay.has_passed(env) {
             self.steady.on_doubtful_median();
+        } else if lag > MAX_NETWORK_DELAY || self.delay.is_lead_confirmed(env) {
+            self.steady.on_median(env, median, basis);
+        } else {
+            self.steady.on_delayed_median(env, median, basis);
         }
     }
 
