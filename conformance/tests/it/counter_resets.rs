@@ -227,6 +227,20 @@ fn a_deleted_counter_does_not_conflict_with_the_next_value() {
 }
 
 #[test]
+fn only_the_first_value_after_a_counter_repeats_its_delete() {
+    let mut cluster = Cluster::of(3).form();
+    add(&mut cluster, 0, 1);
+    cluster.delete(0, "hits");
+    for (writer, expected) in [(1, 2), (2, 1), (1, 1)] {
+        cluster.pass(SECOND);
+        let writes = |it: &Cluster| it.node(writer).map().frontier(it.node(writer).map().own());
+        let before = writes(&cluster);
+        cluster.put(writer, "hits", "text");
+        assert_eq!(writes(&cluster) - before, expected);
+    }
+}
+
+#[test]
 fn a_value_that_overtakes_the_delete_of_a_counter_is_no_conflict() {
     let mut cluster = Cluster::of(3).form();
     add(&mut cluster, 0, 1);

@@ -178,8 +178,11 @@ impl Map {
         if !self.has_had_merge_writes {
             return None;
         }
-        // A peer can get the value before another writer's reset, and so still hold the counter.
-        let can_conflict = put.value.is_some() && put.policy != Policy::Merge;
+        // A peer can get the first value before another writer's reset, and so still hold the
+        // counter. Later values would repeat the receipts with every change of the writer.
+        let can_conflict = put.value.is_some()
+            && put.policy != Policy::Merge
+            && (self.writes_of(first)).all(|(_, it)| it.policy == Policy::Merge);
         let needs_reset = self.writes_of(first).any(|(origin, write)| {
             let can_overtake = can_conflict && origin != self.own && write.is_reset();
             can_overtake || self.needs_receipt(origin, &write)
