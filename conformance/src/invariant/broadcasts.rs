@@ -8,8 +8,7 @@ use gossip_core::{Event, Generation, Key, NodeId, Value};
 
 use super::Violation;
 
-/// Tracks each process's broadcasts, and the deliveries to each process since it last removed the
-/// sender.
+/// Tracks each process's broadcasts, and the deliveries to each process.
 ///
 /// Times may be measured from any fixed starting point.
 #[derive(Debug, Default)]
@@ -188,14 +187,8 @@ impl Broadcasts {
                 return self.observe_missed(reader, *from, *incarnation_start, missed, now);
             }
             Event::Lagged => {
-                // The lost events may include the removal of a sender.
                 self.delivered.remove(&reader);
                 self.lagged.insert(reader);
-                return None;
-            }
-            // A node forgets which broadcasts of a removed member it has delivered.
-            Event::MemberRemoved { id, .. } => {
-                self.delivered.entry(reader).or_default().remove(id);
                 return None;
             }
             _ => return None,

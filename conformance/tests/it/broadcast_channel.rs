@@ -189,6 +189,31 @@ fn broadcasts_missed_while_their_sender_was_removed_are_reported() {
 }
 
 #[test]
+fn a_forgotten_sender_that_returns_repeats_no_broadcast() {
+    for is_logged in [false, true] {
+        let mut cluster = Cluster::of(3).form();
+        if is_logged {
+            cluster.restart_without(2, &[Capability::BroadcastChannel]);
+            cluster.pass(5 * SECOND);
+        }
+        send_many(&mut cluster, 0, 2);
+        cluster.pass(SECOND);
+        cluster.pause(0);
+        cluster.pass(9 * SECOND);
+        let id = cluster.id(0);
+        cluster.command(1, Command::Forget { id });
+        cluster.pass(2 * SECOND);
+        cluster.resume(0);
+        cluster.pass(10 * SECOND);
+        send_many(&mut cluster, 0, 1);
+        cluster.pass(5 * SECOND);
+        for reader in [1, 2] {
+            assert_eq!(received(&cluster, reader), (vec![1, 2, 3], vec![]));
+        }
+    }
+}
+
+#[test]
 fn a_leave_waits_until_a_burst_is_pushed() {
     let quick = |config: &mut Config| {
         config.interval = 50 * MILLI;

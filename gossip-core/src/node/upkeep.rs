@@ -250,6 +250,9 @@ impl Node {
 
     /// Removes a member that is down, has left, or has a generation from a skewed clock.
     pub(super) fn remove(&mut self, id: NodeId) {
+        if let Some(record) = self.members.table.get(id) {
+            self.local.broadcasts.on_removing(id, record.log());
+        }
         #[cfg(feature = "broadcast-channel")]
         self.channel.on_removed(&self.env, &mut self.effects, id);
         self.failure

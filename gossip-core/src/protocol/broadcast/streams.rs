@@ -6,7 +6,6 @@
 //! - `bytes` is the sum over all streams, and is within `Config::broadcast_buffer` between inputs.
 
 use alloc::collections::BTreeMap;
-use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 use core::time::Duration;
 
@@ -49,9 +48,6 @@ pub(super) struct Streams {
 struct Closed {
     origin: Origin,
     position: u64,
-    /// Whether the sender was removed, so that its unexpired broadcasts are delivered again (rule
-    /// B4).
-    was_removed: bool,
 }
 
 /// The limit on the memory of all streams.
@@ -131,13 +127,8 @@ impl Streams {
     /// Creates a stream whose broadcasts up to `position` have been dealt with.
     pub(super) fn open(&mut self, env: &Env, origin: Origin, position: u64) {
         let closed = self.closed.take_first(|closed| closed.origin == origin);
-        let (position, backlog) = match closed {
-            Some(closed) if closed.was_removed => (position, closed.position),
-            Some(closed) => (position.max(closed.position), 0),
-            None => (position, 0),
-        };
-        let mut stream = Stream::new(env.now, origin.generation, position);
-        stream.mark_backlog(backlog);
+        let position = closed.map_or(position, |closed| closed.position.max(position));
+        let stream = Stream::new(env.now, origin.generation, position);
         let replaced = self.streams.insert(origin, stream);
         debug_assert!(replaced.is_none(), "a stream is opened once");
     }
@@ -187,18 +178,11 @@ impl Streams {
 
     /// Drops the streams of a member that is being removed.
     pub(super) fn on_removed(&mut self, env: &Env, effects: &mut Effects, id: NodeId) {
-        let mut ended: Vec<_> = self
-            .closed
-            .take_all(|closed| closed.origin.id == id)
-            .collect();
         let mut quota = delivery_quota(env);
         while let Some((&origin, _)) = self.streams.range(of(id)).next() {
-            ended.extend(self.close(env, effects, origin, &mut quota));
+            let closed = self.close(env, effects, origin, &mut quota);
+            self.closed.extend(closed);
         }
-        self.closed.extend(ended.into_iter().map(|closed| Closed {
-            was_removed: true,
-            ..closed
-        }));
     }
 
     /// Drops a stream. Delivers what it holds as far as `quota` lasts, and reports the rest as
@@ -219,7 +203,6 @@ impl Streams {
         Some(Closed {
             origin,
             position: stream.position(),
-            was_removed: false,
         })
     }
 

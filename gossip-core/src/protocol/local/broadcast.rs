@@ -44,8 +44,8 @@ pub(crate) struct Broadcasts {
     /// shown that it holds them.
     unconfirmed: Option<(Generation, u64)>,
     /// The last broadcast delivered per writer, oldest first, kept when an earlier log replaces the
-    /// writer's log. This prevents duplicates if the process rewrites its broadcasts after clocks
-    /// were set back.
+    /// writer's log, or the writer is removed. This prevents duplicates if the process returns, or
+    /// rewrites its broadcasts after clocks were set back.
     delivered_ahead: Bounded<(NodeId, BroadcastNumber), MAX_DELIVERY_POSITIONS>,
     /// Writers whose broadcasts look expired or older than this process, each with the last one
     /// delivered. Those broadcasts are dropped once a peer's clock is known and the writer has left
@@ -163,12 +163,20 @@ impl Broadcasts {
         Ok(())
     }
 
+    /// Remembers how far the log of a member was delivered, before this node removes it.
+    pub(crate) fn on_removing(&mut self, member: NodeId, log: &Log) {
+        let latest = broadcast::latest(log.entries());
+        let mut remembered = self.undecided.iter().chain(self.delivered_ahead.iter());
+        if latest != BroadcastNumber::default() && remembered.all(|(id, _)| *id != member) {
+            self.delivered_ahead.push((member, latest));
+        }
+    }
+
     /// The last broadcast that was delivered from a member's log, which was `log` at the time.
     #[cfg(feature = "broadcast-channel")]
     pub(crate) fn position(&self, member: NodeId, log: &Log) -> BroadcastNumber {
-        let is_known = log.frontier() > 0 && log.removed_at().is_none();
         let mut remembered = self.undecided.iter().chain(self.delivered_ahead.iter());
-        let remembered = remembered.find(|(id, _)| *id == member && is_known);
+        let remembered = remembered.find(|(id, _)| *id == member);
         remembered.map_or_else(|| broadcast::latest(log.entries()), |(_, last)| *last)
     }
 
@@ -221,9 +229,6 @@ impl Broadcasts {
             .delivered_ahead
             .take_first(|(id, _)| *id == member.id());
         let delivered_ahead = delivered_ahead.map(|(_, position)| position);
-        // Removing a member discards its delivery position (rule B4).
-        let delivered_ahead =
-            delivered_ahead.filter(|_| old.frontier() > 0 && old.removed_at().is_none());
         let last_delivered = delivered_ahead.unwrap_or_else(|| broadcast::latest(old.entries()));
         let is_behind = |shown: BroadcastNumber| {
             shown == nothing
