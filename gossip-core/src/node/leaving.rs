@@ -3,6 +3,7 @@
 use super::machine::Node;
 use crate::api::hand_over::HandOver;
 use crate::protocol::local::LeaveStep;
+use crate::protocol::local::Standing;
 use crate::protocol::local::departure::{Departure, Holding, LeaveStage, Progress};
 use crate::protocol::local::lifecycle::schedule_leave_step;
 
@@ -20,6 +21,10 @@ impl Node {
     }
 
     pub(super) fn leave(&mut self) {
+        // From now on only the status is pushed, which a peer applies after the entries before it.
+        if matches!(self.local.standing(), Standing::Joining | Standing::Up) {
+            self.flush();
+        }
         let knows_cluster = self.local.knows_cluster(&self.env);
         self.local
             .leave(&self.env, &mut self.effects, knows_cluster);

@@ -25,7 +25,6 @@ impl Node {
         self.advance(now);
         let standing = self.local.standing();
         if matches!(standing, Standing::Joining | Standing::Up) {
-            self.flush();
             self.leave();
         }
         if self.local.is_draining() {
@@ -33,7 +32,7 @@ impl Node {
         }
         // A peer applies the status only after the entries before it, and cannot request them from
         // a node that has gone.
-        let has_pushed_log = standing != Standing::Joining && self.env.is_eager();
+        let has_pushed_log = standing == Standing::Up && self.env.is_eager();
         if !has_pushed_log && !self.local.has_left() {
             (self.push).push_whole_log(&self.env, &self.members, &mut self.effects);
             self.flush();
@@ -71,8 +70,7 @@ impl Node {
             return Some(HandOver::NoPeer);
         }
         if !self.has_staying_peer() {
-            let waits = self.env.now < deadline && self.has_data_for_seeds();
-            return (!waits).then_some(HandOver::NoPeer);
+            return self.lone_hand_over(deadline, departure);
         }
         let responder = &self.queries.responder;
         let unconfirmed = Unconfirmed {
@@ -103,15 +101,27 @@ impl Node {
         })
     }
 
-    /// Whether the node has written or broadcast, and its seeds have not had time to answer.
-    fn has_data_for_seeds(&self) -> bool {
-        let holdings = [
-            self.shared_map.unconfirmed(&self.env, &self.members),
-            self.local.broadcasts.unconfirmed(),
-            self.channel.unconfirmed(&self.env),
-        ];
-        holdings.iter().flatten().any(|it| it.is_new)
-            && (self.local.departure()).is_some_and(|it| it.awaits_seeds(&self.env))
+    /// As [`short_hand_over`](Self::short_hand_over), without a staying peer. Data that the node has
+    /// written or broadcast waits until its seeds have had time to answer.
+    fn lone_hand_over(&self, deadline: Instant, departure: &Departure) -> Option<HandOver> {
+        let (env, members) = (&self.env, &self.members);
+        let is_new = |holding: Option<Holding<'_>>| holding.is_some_and(|it| it.is_new);
+        let unconfirmed = Unconfirmed {
+            map: is_new(self.shared_map.unconfirmed(env, members)),
+            broadcasts: is_new(self.local.broadcasts.unconfirmed())
+                || is_new(self.channel.unconfirmed(env)),
+            answers: false,
+        };
+        if unconfirmed == Unconfirmed::default() {
+            Some(HandOver::NoPeer)
+        } else if env.now < deadline && departure.awaits_seeds(env) {
+            None
+        } else if departure.knows_cluster && members.table.down_len() == 0 {
+            Some(HandOver::NoPeer)
+        } else {
+            // There is a cluster that lacks the data, so the log must say that it is lost.
+            Some(HandOver::Incomplete(unconfirmed))
+        }
     }
 
     pub(crate) fn has_staying_peer(&self) -> bool {
