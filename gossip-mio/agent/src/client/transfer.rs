@@ -20,6 +20,9 @@ use crate::http::message;
 use crate::output::printable::count;
 use crate::output::report::print_diagnostic;
 
+const NO_KEY_HAS_PREFIX: &str =
+    "no key has this prefix. To write the whole map to a file, run: gossip export > FILE";
+
 /// Write the shared map to standard output as JSON Lines
 ///
 /// Each line is one key, with its policy and expiry time, or a counter's total. Older siblings
@@ -94,6 +97,9 @@ impl Export {
             let chunk =
                 message::read_chunk(&mut body).map_err(|e| link.incomplete("export", &e))?;
             if chunk.is_empty() {
+                if lines == 0 && !self.prefix.is_empty() {
+                    print_diagnostic("warning", NO_KEY_HAS_PREFIX);
+                }
                 return Ok(());
             }
             out.push(&chunk)?;

@@ -27,6 +27,8 @@ fn the_export_of_a_stopped_store_restores_deleted_keys() {
         run(&a, line);
     }
     b.wait_for("map_changed", |line| line["key"] == "cfg/owner");
+    let mistaken = a.cli(&["export", "backup.jsonl"]);
+    assert!(String::from_utf8_lossy(&mistaken.stderr).contains("gossip export > FILE"));
     let live = run(&a, "export");
     let in_use = output(&["store", "export", store]);
     assert_eq!(in_use.status.code(), Some(1));

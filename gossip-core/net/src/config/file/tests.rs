@@ -126,6 +126,7 @@ fn durations_and_sizes_are_exact_or_refused() {
         ("1.5MiB", 3 << 19),
         ("1e3", 1000),
         ("64.0", 64),
+        ("134217728.000", 1 << 27),
     ] {
         assert_eq!(parse_size(text), Some(bytes), "{text}");
     }

@@ -21,8 +21,10 @@ fn from_float(number: f64) -> Option<u64> {
 /// the text can refuse it.
 #[must_use]
 pub fn may_group_thousands(text: &str) -> bool {
-    text.split_once('.').is_some_and(|(_, decimals)| {
-        decimals.len() == 3 && decimals.bytes().all(|byte| byte.is_ascii_digit())
+    text.split_once('.').is_some_and(|(whole, decimals)| {
+        whole.trim_start_matches(['+', '-']).len() <= 3
+            && decimals.len() == 3
+            && decimals.bytes().all(|byte| byte.is_ascii_digit())
     })
 }
 

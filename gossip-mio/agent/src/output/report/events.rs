@@ -101,7 +101,7 @@ impl Line {
             Event::QueryDone {
                 answered, missing, ..
             } => line("query_done", "answered", Tone::Plain)
-                .with_details(format!("{answered} answered, {} did not", missing.len())),
+                .with_details(format!("{answered} responded, {} did not", missing.len())),
             Event::QueryRefused { .. } => line("query_refused", "refused", Tone::Doubt)
                 .with_details("is overloaded and refused the query".to_owned()),
             Event::Message { topic, payload, .. } => line("message", "message", Tone::Plain)
