@@ -260,7 +260,7 @@ fn a_dropped_server_passes_its_unread_and_later_calls_to_the_next_owner() {
     let mut cluster = idle(3);
     let (client, old, next) = (cluster.handle(0), cluster.handle(1), cluster.handle(2));
     // Without the withdrawal, a subscription would make the node accept any topic.
-    let _log = old.subscribe();
+    cluster.spawn(1, old.subscribe().for_each(drop));
     let server = old.serve("name").unwrap();
     cluster.pass(SECOND);
     let waiting = old.clone();

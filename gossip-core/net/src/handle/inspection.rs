@@ -109,9 +109,8 @@ impl Handle {
     /// that [`Handle::query`] and [`Handle::queries`] consume, nor direct messages and their
     /// outcomes, which must not be lost to an overflow.
     ///
-    /// **A subscription counts as a consumer of queries.** While it exists, the node accepts
-    /// those for topics without a receiver, instead of refusing them. Unless you answer such
-    /// a query, it times out, and delays a leave by up to half of `leave_timeout`.
+    /// From its first read, a subscription also receives the queries of topics that have no
+    /// receiver, as `Events` do. Answer each one, or it times out.
     #[must_use]
     pub fn subscribe(&self) -> Subscription {
         let waiter = Waiter::new(&self.owner, Interest::Item);

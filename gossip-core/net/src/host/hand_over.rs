@@ -82,7 +82,9 @@ impl Replication<'_> {
 
 impl Drop for Replication<'_> {
     fn drop(&mut self) {
-        let mut state = self.host.lock();
+        let Some(mut state) = self.host.lock_to_drop() else {
+            return;
+        };
         if let Some((wait, _)) = state.replication_waits.remove(&self.waiter.id()) {
             state.node.end_replication_wait(wait);
         }

@@ -42,7 +42,9 @@ struct LeaveOnDrop(Host);
 
 impl Drop for LeaveOnDrop {
     fn drop(&mut self) {
-        let mut state = self.0.lock();
+        let Some(mut state) = self.0.lock_to_drop() else {
+            return;
+        };
         state.has_owner = false;
         if matches!(state.node.standing(), Standing::Leaving | Standing::Left) {
             state.patience.get_or_insert(Patience::Graceful);

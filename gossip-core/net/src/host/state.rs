@@ -199,6 +199,13 @@ impl Host {
         Guard::new(&self.state, self.caller)
     }
 
+    /// The lock for a destructor. `None` while a panic unwinds a view of this thread, because a
+    /// second one would abort the process.
+    pub(crate) fn lock_to_drop(&self) -> Option<Guard<'_>> {
+        let is_unwinding_view = thread::panicking() && self.is_locked_by_this_thread();
+        (!is_unwinding_view).then(|| self.lock())
+    }
+
     pub(crate) fn is_locked_by_this_thread(&self) -> bool {
         self.state.is_held_by_this_thread()
     }

@@ -103,11 +103,10 @@ impl Waiter {
 
 impl Drop for Waiter {
     fn drop(&mut self) {
-        // A second panic would abort the process.
-        if std::thread::panicking() && self.host.is_locked_by_this_thread() {
+        let Some(mut state) = self.host.lock_to_drop() else {
             return;
-        }
-        self.host.lock().waiters.deregister(self.id, self.interest);
+        };
+        state.waiters.deregister(self.id, self.interest);
     }
 }
 
@@ -164,7 +163,10 @@ impl EventStream {
 
 impl Drop for EventStream {
     fn drop(&mut self) {
-        let state = &mut *self.owner.lock();
+        let Some(mut state) = self.owner.lock_to_drop() else {
+            return;
+        };
+        let state = &mut *state;
         state.router.set_queue_read(&mut state.node, false);
         state.node.close_outcome_events();
     }
@@ -313,7 +315,10 @@ impl AgreementWait<'_> {
 
 impl Drop for AgreementWait<'_> {
     fn drop(&mut self) {
-        self.host.lock().node.end_wait(self.key);
+        let Some(mut state) = self.host.lock_to_drop() else {
+            return;
+        };
+        state.node.end_wait(self.key);
     }
 }
 

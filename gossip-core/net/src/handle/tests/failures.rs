@@ -1,9 +1,9 @@
 //! How a node ends after a panic, and after its last owner is dropped.
 
 use std::assert_matches;
-use std::panic::catch_unwind;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use gossip_core::Standing;
+use gossip_core::{HandOver, Standing};
 
 use super::*;
 
@@ -41,6 +41,40 @@ fn a_consumer_that_is_dropped_by_an_unrelated_panic_does_not_stop_the_node() {
     };
     assert!(catch_unwind(task).is_err());
     assert!(host.is_running());
+}
+
+#[test]
+fn consumers_that_are_dropped_inside_a_view_panic_only_once() {
+    let (host, events, _driver) = joining(None);
+    let node = handle(&host);
+    let consumers = (
+        events,
+        node.serve("topic").unwrap(),
+        node.messages("topic").unwrap(),
+        node.subscribe(),
+        node.watch_members(),
+        node.map().watch_prefix(""),
+    );
+    let view = AssertUnwindSafe(|| node.read(move |_| drop(consumers)));
+    assert!(catch_unwind(view).is_err());
+    assert!(host.is_running());
+}
+
+#[test]
+fn a_job_whose_seed_does_not_answer_reports_its_unsent_write() {
+    for has_written in [false, true] {
+        let (owner, events, mut driver) = joining(None);
+        let host = Host::clone(&owner);
+        if has_written {
+            owner.command(put()).unwrap();
+        }
+        drop((owner, events));
+        while let Next::Wait(timeout) = turn(&mut driver) {
+            ELAPSED.set(ELAPSED.get() + timeout.unwrap());
+        }
+        let is_incomplete = matches!(host.read(Node::hand_over), Some(HandOver::Incomplete(_)));
+        assert_eq!(is_incomplete, has_written);
+    }
 }
 
 #[test]

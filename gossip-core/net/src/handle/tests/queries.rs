@@ -83,6 +83,8 @@ fn a_query_is_refused_only_while_its_topic_has_no_consumer() {
     assert!(is_refused(&mut pair.ask("new")));
 
     let mut subscription = handle(&pair.server).subscribe();
+    assert!(is_refused(&mut pair.ask("new")), "nothing reads it yet");
+    while subscription.poll_with(Waker::noop()).is_ready() {}
     assert!(pair.ask("new").poll_with(Waker::noop()).is_pending());
     let event = subscription.poll_with(Waker::noop());
     assert_matches!(event, Poll::Ready(Some(Event::Query { .. })));
@@ -137,6 +139,21 @@ fn a_short_leave_lasts_while_a_caller_has_not_learned_of_it() {
     assert_eq!(pair.server.read(Node::hand_over), None);
     pair.run(Duration::from_millis(200));
     assert!(pair.server.read(Node::hand_over).is_some());
+}
+
+#[test]
+fn an_exit_right_after_a_first_write_and_a_leave_is_no_crash() {
+    let (mut pair, _) = Pair::new();
+    pair.run(Duration::from_secs(5));
+    pair.server.command(put()).unwrap();
+    pair.server.command(Command::Leave).unwrap();
+    pair.server.lock().leave_within(Duration::ZERO);
+    pair.run(Duration::from_secs(1));
+    let server = pair.server.read(Node::id);
+    let status = pair
+        .client
+        .read(|node| node.member(server).map(|it| it.status()));
+    assert_eq!(status, Some(gossip_core::Status::Left));
 }
 
 #[test]

@@ -46,7 +46,10 @@ iterable!(Messages);
 
 impl Drop for Messages {
     fn drop(&mut self) {
-        let state = &mut *self.waiter.lock();
+        let Some(mut state) = self.waiter.host().lock_to_drop() else {
+            return;
+        };
+        let state = &mut *state;
         (state.router).stop_receiving(&mut state.node, self.waiter.id());
         state.request_turn();
     }
@@ -76,7 +79,10 @@ impl SendWait {
 
 impl Drop for SendWait {
     fn drop(&mut self) {
-        self.waiter.lock().router.end_send(self.message);
+        let Some(mut state) = self.waiter.host().lock_to_drop() else {
+            return;
+        };
+        state.router.end_send(self.message);
     }
 }
 

@@ -139,7 +139,9 @@ iterable!(Server<T>, T);
 
 impl<T> Drop for Server<T> {
     fn drop(&mut self) {
-        let state = &mut *self.host.lock();
+        let Some(mut state) = self.host.lock_to_drop() else {
+            return;
+        };
         state.remove_offer(&self.attribute);
         let now = state.now();
         state.node.withdraw_topic(now, self.topic.clone());
@@ -213,7 +215,8 @@ impl Reply {
 
 impl Drop for Reply {
     fn drop(&mut self) {
-        if !*self.is_sent.get_mut() {
+        let is_unwinding_view = std::thread::panicking() && self.host.is_locked_by_this_thread();
+        if !*self.is_sent.get_mut() && !is_unwinding_view {
             self.send(encode_error(
                 "the handler dropped the request without an answer",
             ));

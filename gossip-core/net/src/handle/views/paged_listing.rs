@@ -40,7 +40,10 @@ impl PagedListing {
 
 impl Drop for PagedListing {
     fn drop(&mut self) {
+        let Some(mut state) = self.0.host().lock_to_drop() else {
+            return;
+        };
         let id = self.0.id().0;
-        self.0.lock().node.end_listing(id);
+        state.node.end_listing(id);
     }
 }

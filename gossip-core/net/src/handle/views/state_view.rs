@@ -245,7 +245,10 @@ iterable!(StateWatch);
 
 impl Drop for StateWatch {
     fn drop(&mut self) {
-        let state = &mut *self.waiter.lock();
+        let Some(mut state) = self.waiter.host().lock_to_drop() else {
+            return;
+        };
+        let state = &mut *state;
         if let Some(watcher) = state.state_watchers.remove(self.waiter.id()) {
             state.node.end_state_watch(watcher);
         }

@@ -88,6 +88,8 @@ impl<T: DeserializeOwned> JsonSource<T> {
 impl<T> Drop for JsonSource<T> {
     fn drop(&mut self) {
         let id = self.waiter.id().0;
-        self.waiter.lock().node.remove_watch(id);
+        if let Some(mut state) = self.waiter.host().lock_to_drop() {
+            state.node.remove_watch(id);
+        }
     }
 }

@@ -182,7 +182,10 @@ iterable!(MemberStateWatch);
 
 impl Drop for MemberStateWatch {
     fn drop(&mut self) {
-        let state = &mut *self.waiter.lock();
+        let Some(mut state) = self.waiter.host().lock_to_drop() else {
+            return;
+        };
+        let state = &mut *state;
         state.member_views.remove(self.waiter.id());
         if let Some(watcher) = state.state_watchers.remove(self.waiter.id()) {
             state.node.end_state_watch(watcher);

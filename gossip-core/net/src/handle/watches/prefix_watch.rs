@@ -208,8 +208,11 @@ impl PrefixSource {
 
 impl Drop for PrefixSource {
     fn drop(&mut self) {
+        let Some(mut state) = self.waiter.host().lock_to_drop() else {
+            return;
+        };
         let id = self.waiter.id().0;
-        self.waiter.lock().node.remove_watch(id);
+        state.node.remove_watch(id);
     }
 }
 

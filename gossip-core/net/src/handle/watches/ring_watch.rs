@@ -73,6 +73,9 @@ iterable!(RingWatch);
 
 impl Drop for RingWatch {
     fn drop(&mut self) {
-        self.waiter.lock().member_views.remove(self.waiter.id());
+        let Some(mut state) = self.waiter.host().lock_to_drop() else {
+            return;
+        };
+        state.member_views.remove(self.waiter.id());
     }
 }

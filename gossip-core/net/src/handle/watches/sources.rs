@@ -41,7 +41,10 @@ iterable!(Subscription);
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        self.0.lock().router.unsubscribe(self.0.id());
+        let Some(mut state) = self.0.host().lock_to_drop() else {
+            return;
+        };
+        state.router.unsubscribe(self.0.id());
     }
 }
 
@@ -97,7 +100,10 @@ iterable!(MemberWatch);
 
 impl Drop for MemberWatch {
     fn drop(&mut self) {
-        self.waiter.lock().member_views.remove(self.waiter.id());
+        let Some(mut state) = self.waiter.host().lock_to_drop() else {
+            return;
+        };
+        state.member_views.remove(self.waiter.id());
     }
 }
 
@@ -136,7 +142,10 @@ iterable!(Queries);
 
 impl Drop for Queries {
     fn drop(&mut self) {
-        let state = &mut *self.waiter.lock();
+        let Some(mut state) = self.waiter.host().lock_to_drop() else {
+            return;
+        };
+        let state = &mut *state;
         state.router.stop_serving(&mut state.node, self.waiter.id());
         state.request_turn();
     }
@@ -205,7 +214,10 @@ iterable!(Answers);
 
 impl Drop for Answers {
     fn drop(&mut self) {
-        let state = &mut *self.waiter.lock();
+        let Some(mut state) = self.waiter.host().lock_to_drop() else {
+            return;
+        };
+        let state = &mut *state;
         state.requests.held_queries.remove(&self.query);
         state.router.close_query(&mut state.node, self.query);
         state.request_turn();

@@ -28,6 +28,8 @@ pub(crate) struct Router {
     subscriptions: BTreeMap<WaiterId, EventQueue>,
     /// The subscriptions that receive all events.
     unfiltered: BTreeSet<WaiterId>,
+    /// Those of them that have been read, and so may answer queries.
+    reading: BTreeSet<WaiterId>,
     /// Those that receive only the broadcasts of a topic.
     listeners: Consumers,
     /// Holds at most one answer per target.
@@ -87,7 +89,6 @@ impl Router {
         if let Some(topic) = topic {
             self.listeners.insert(id, topic);
         } else {
-            self.is_served_stale |= self.unfiltered.is_empty();
             self.unfiltered.insert(id);
         }
         node.divert_events();
@@ -96,7 +97,8 @@ impl Router {
     pub(crate) fn unsubscribe(&mut self, id: WaiterId) {
         self.subscriptions.remove(&id);
         self.listeners.remove(id);
-        self.is_served_stale |= self.unfiltered.remove(&id) && self.unfiltered.is_empty();
+        self.unfiltered.remove(&id);
+        self.is_served_stale |= self.reading.remove(&id);
     }
 
     /// Records whether anything reads the node's own event queue. Only then does the node accept
@@ -112,6 +114,7 @@ impl Router {
     }
 
     pub(crate) fn next_event(&mut self, id: WaiterId) -> Option<Event> {
+        self.is_served_stale |= self.unfiltered.contains(&id) && self.reading.insert(id);
         self.subscriptions.get_mut(&id)?.pop()
     }
 
@@ -201,7 +204,7 @@ impl Router {
     /// the node mutably, which waits for map reads, only if there is something to do.
     pub(crate) fn route(&mut self, node: &mut Leased<Node>, waiters: &mut Waiters) {
         if std::mem::take(&mut self.is_served_stale) {
-            node.set_request_events(self.is_queue_read || !self.unfiltered.is_empty());
+            node.set_request_events(self.is_queue_read || !self.reading.is_empty());
         }
         while node.has_due_requests()
             && let Some(topic) = node.pop_due_requests()

@@ -199,10 +199,10 @@ impl<'a> RequestWait<'a> {
 
 impl Drop for RequestWait<'_> {
     fn drop(&mut self) {
-        if !self.is_done {
-            self.waiter
-                .lock()
-                .cancel_request(self.waiter.id(), self.lane.as_ref());
+        if !self.is_done
+            && let Some(mut state) = self.waiter.host().lock_to_drop()
+        {
+            state.cancel_request(self.waiter.id(), self.lane.as_ref());
         }
     }
 }

@@ -8,6 +8,8 @@ use std::sync::{Arc, Once};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use gossip_core::logging::log;
+
 use super::last_turns::{Departure, LastTurns, leave_together};
 use super::slot::Slot;
 use crate::host::owner::{DROP_TIMEOUT, FLUSH_TIMEOUT};
@@ -29,7 +31,15 @@ pub(super) fn leave_at_exit(slot: &Arc<Slot>) {
 extern "C" fn on_exit() {
     let mut slots = Slot::registered();
     // This thread will never release a lock that it holds.
-    slots.retain(|it| !it.host.is_locked_by_this_thread());
+    for slot in slots.extract_if(.., |it| it.host.is_locked_by_this_thread()) {
+        let logger = logging::queued_logger(slot.host.identity.name.as_str());
+        log!(
+            warn,
+            logger,
+            "join",
+            "exiting inside `read`, so pending writes are lost; return from it first"
+        );
+    }
     if !slots.is_empty() {
         hold_others_during(|| end_nodes(slots));
     }
