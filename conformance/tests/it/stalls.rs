@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use conformance::sim::network::{Effect, Scope};
+use conformance::sim::network::{Delay, Effect, Scope};
 use conformance::testkit::{Cluster, MILLI, SECOND, hosts};
 use gossip_core::split::{Advice, Split, Strategy};
 use gossip_core::{Config, Event, Instant, SecretKey, Status};
@@ -249,7 +249,7 @@ fn the_survivor_of_a_pair_does_not_wait() {
 #[test]
 #[ignore = "long"]
 fn a_node_that_cannot_receive_stops_proving_that_it_can() {
-    for (pause, limit) in [(1.4, 3800), (3.5, 5800)] {
+    for (pause, limit) in [(1.4, 5000), (3.5, 7000)] {
         for seed in 0..10 {
             let options = Cluster::of(10).config(|it| it.acceptable_pause = pause);
             let mut cluster = options.seed(seed).warm_up(70 * SECOND).form();
@@ -261,12 +261,18 @@ fn a_node_that_cannot_receive_stops_proving_that_it_can() {
 
 #[test]
 fn a_member_that_receives_nothing_for_four_seconds_stays_up() {
-    for count in [2, 3, 10] {
+    let late = Effect::Delay(Delay::constant(4 * SECOND));
+    for (count, effect) in [
+        (2, Effect::Cut),
+        (3, late),
+        (3, Effect::Cut),
+        (10, Effect::Cut),
+    ] {
         for phase in 0..10 {
             let warm_up = 70 * SECOND + phase * 100 * MILLI;
             let options = Cluster::of(count).seed(phase.into());
             let mut cluster = options.warm_up(warm_up).form();
-            cluster.disturb(Scope::To(hosts([1])), Effect::Cut);
+            cluster.disturb(Scope::To(hosts([1])), effect.clone());
             cluster.pass(4 * SECOND);
             cluster.heal();
             cluster.pass(10 * SECOND);

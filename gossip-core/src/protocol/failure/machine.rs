@@ -274,12 +274,12 @@ impl Failure {
         self.stalls.discount_pause(env.now, gap);
         for observation in &mut self.observations {
             let interval = env.config.interval;
-            observation.skip_sample(env.now, interval);
             // The silence of a down member keeps running, since it cannot be marked down too early.
             // A node that pauses repeatedly would otherwise never vote against it.
             if !members.table.is_down(observation.id) {
                 observation.discount_pause(env.now, gap, interval);
             }
+            observation.skip_sample(env.now, interval);
         }
     }
 }

@@ -429,13 +429,14 @@ impl Observation {
 
     /// Discounts a process pause of `gap` from the member's silence.
     ///
-    /// Messages sent during the pause may still be queued, so the member gets more time. Only the
-    /// first pause of a silence counts: by the second, the queue has been read and held nothing from
-    /// the member (rule F48).
+    /// Messages sent during the pause may still be queued, so the member gets more time. A further
+    /// pause counts as silence if the process has run for long enough to hear the member in between
+    /// (rule F48). Call this before [`Self::skip_sample`].
     pub(super) fn discount_pause(&mut self, now: Instant, gap: Duration, interval: Duration) {
         self.last_hearing = (self.last_hearing + gap).min(now);
         let is_first = !core::mem::replace(&mut self.silence.has_paused, true);
-        if is_first {
+        let has_barely_run = now - gap < self.samples_from;
+        if is_first || has_barely_run {
             self.silent_from = (self.silent_from + gap).min(now);
         }
         match self.state {
@@ -598,17 +599,12 @@ impl Observation {
     /// Records that the member does not hear this node. It sends no heartbeats meanwhile, so the gap
     /// is not loss.
     ///
-    /// It took the member more than an `interval` to notice, so its last heartbeat proved nothing.
-    pub(super) fn on_reciprocal_ping(&mut self, now: Instant, interval: Duration) {
+    /// The messages that it has sent since its last heartbeat no longer count.
+    pub(super) fn on_reciprocal_ping(&mut self) {
         self.is_deaf = true;
         self.last_beat = None;
         self.counter = None;
-        let deaf_from = (now - interval.saturating_mul(2)).max(self.observed_from);
-        self.silent_from = self.silent_from.min(deaf_from);
-        // The pong to this ping does what the ping for an overdue heartbeat would.
-        if self.state == ObservationState::Alive && now >= self.overdue_at() {
-            self.state = ObservationState::Overdue;
-        }
+        self.silent_from = self.silent_from.min(self.last_hearing);
     }
 
     /// When this node found the member silent, if it is.
