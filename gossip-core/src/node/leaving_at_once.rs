@@ -105,23 +105,36 @@ impl Node {
     /// written or broadcast waits until its seeds have had time to answer.
     fn lone_hand_over(&self, deadline: Instant, departure: &Departure) -> Option<HandOver> {
         let (env, members) = (&self.env, &self.members);
-        let is_new = |holding: Option<Holding<'_>>| holding.is_some_and(|it| it.is_new);
+        let is_at_risk = |holding: Option<Holding<'_>>| {
+            holding.is_some_and(|it| {
+                it.is_new
+                    && it.copies.is_empty()
+                    && (departure.progress(env, members, &self.local.arrivals, it)).is_owed()
+            })
+        };
         let unconfirmed = Unconfirmed {
-            map: is_new(self.shared_map.unconfirmed(env, members)),
-            broadcasts: is_new(self.local.broadcasts.unconfirmed())
-                || is_new(self.channel.unconfirmed(env)),
+            map: is_at_risk(self.shared_map.unconfirmed(env, members)),
+            broadcasts: is_at_risk(self.local.broadcasts.unconfirmed())
+                || is_at_risk(self.channel.unconfirmed(env)),
             answers: false,
         };
-        if unconfirmed == Unconfirmed::default() {
-            Some(HandOver::NoPeer)
-        } else if env.now < deadline && departure.awaits_seeds(env) {
+        if env.now < deadline && self.has_new_data() && departure.awaits_seeds(env) {
             None
-        } else if departure.knows_cluster && members.table.down_len() == 0 {
+        } else if unconfirmed == Unconfirmed::default() {
             Some(HandOver::NoPeer)
         } else {
-            // There is a cluster that lacks the data, so the log must say that it is lost.
             Some(HandOver::Incomplete(unconfirmed))
         }
+    }
+
+    /// Whether the node has written or broadcast.
+    fn has_new_data(&self) -> bool {
+        let holdings = [
+            self.shared_map.unconfirmed(&self.env, &self.members),
+            self.local.broadcasts.unconfirmed(),
+            self.channel.unconfirmed(&self.env),
+        ];
+        holdings.iter().flatten().any(|it| it.is_new)
     }
 
     pub(crate) fn has_staying_peer(&self) -> bool {

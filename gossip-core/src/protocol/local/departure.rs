@@ -40,7 +40,7 @@ pub(crate) enum Progress {
 
 impl Progress {
     /// Whether a member that lacks the data may be running, so that giving up is a failure.
-    fn is_owed(self) -> bool {
+    pub(crate) fn is_owed(self) -> bool {
         matches!(self, Self::Awaited(wait) if wait != LeaveWait::MemberTables)
     }
 }
