@@ -450,20 +450,6 @@ fn a_node_that_reads_its_datagrams_late_keeps_its_right_clock() {
 }
 
 #[test]
-fn a_small_lead_changes_no_ttl() {
-    for (nodes, fast) in [(2, 0), (5, 0), (5, 1)] {
-        for ahead_ms in [400, 1500, 1950] {
-            let mut cluster = Cluster::of(nodes).form();
-            cluster.set_clock(fast, ahead_ms);
-            cluster.pass(2 * MINUTE);
-            assert_ttl_is_exact(&mut cluster, |_| ());
-            cluster.set_clock(fast, 0);
-            assert_ttl_is_exact(&mut cluster, |_| ());
-        }
-    }
-}
-
-#[test]
 fn two_nodes_agree_on_a_ttl_although_only_one_has_known_a_majority() {
     for restarted in [1, 2] {
         let mut cluster = Cluster::of(3).seeds(0..3).form();

@@ -135,9 +135,6 @@ pub(crate) fn millis(duration: Duration) -> u64 {
 /// The start of the year 2000. An earlier time is an uptime, or a clock that was never set.
 pub(crate) const MIN_SET_CLOCK: UnixTime = UnixTime::from_millis(946_684_800_000);
 
-/// A clock that differs from the cluster's time by at most this much decides expiry by itself.
-pub(crate) const TOLERATED_OFFSET: Duration = Duration::from_millis(250);
-
 /// The maximum expected delay of a datagram. Clocks that differ by less may still agree.
 pub(crate) const MAX_NETWORK_DELAY: Duration = Duration::from_secs(2);
 

@@ -95,10 +95,6 @@ impl Node {
             false => Action::ConfirmClock,
         };
         if let Some(wall) = clock.filter(|wall| self.allows(from, sender, action(*wall))) {
-            #[cfg(feature = "map")]
-            if head.is_response() {
-                self.clocks.on_responded_clock(&self.env, wall);
-            }
             self.on_peer_clock(sender.id, sender.generation, wall);
         }
         // Only the receiver of a SYN can echo its token, whichever address it answers from.

@@ -21,7 +21,7 @@ use super::staging::Sent;
 use crate::base::compact::ShortList;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
-use crate::base::time::{MAX_NETWORK_DELAY, TOLERATED_OFFSET, UnixTime};
+use crate::base::time::{MAX_NETWORK_DELAY, UnixTime};
 use crate::context::{Env, Members, Planned};
 use crate::model::member_log::table_hash::{REGION_DIGEST_BYTES, Salt};
 use crate::model::membership::Record;
@@ -507,13 +507,7 @@ pub(crate) fn is_skewed(env: &Env, theirs: UnixTime) -> bool {
 /// majority (rule M4). One of the two nodes then needs samples.
 pub(crate) fn needs_correction(env: &Env, theirs: UnixTime) -> bool {
     let distance = clock_distance(env, theirs);
-    // A delay only ever makes a clock seem behind.
-    let tolerance = if theirs > env.clock.wall(env.now) {
-        TOLERATED_OFFSET
-    } else {
-        MAX_NETWORK_DELAY
-    };
-    distance > tolerance && distance <= env.config.max_clock_skew
+    distance > MAX_NETWORK_DELAY && distance <= env.config.max_clock_skew
 }
 
 fn clock_distance(env: &Env, theirs: UnixTime) -> Duration {

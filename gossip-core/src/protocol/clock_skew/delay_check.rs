@@ -1,14 +1,12 @@
 //! Tells a slow link from peers whose clocks are behind (rule M4).
 //!
-//! Both give samples that are before the local clock. Only a slow link also delays a pong. A
-//! small difference is too close to the RTT for that, but a peer can tell: no delay makes this
-//! node's clock seem ahead there.
+//! Both give samples that are before the local clock. Only a slow link also delays a pong.
 
 use crate::base::identity::NodeId;
 use crate::base::time::{Instant, MAX_NETWORK_DELAY};
 use crate::context::{Effects, Env};
 
-/// How long a prompt pong or a peer's report counts. A pong is renewed after half of that.
+/// How long a prompt pong counts. It is renewed after half of that.
 const VALID_INTERVALS: u32 = 20;
 
 #[derive(Clone, Copy, Debug)]
@@ -24,24 +22,12 @@ pub(super) struct DelayCheck {
     ping: Option<Ping>,
     /// When a ping was last answered within [`MAX_NETWORK_DELAY`].
     answered: Option<Instant>,
-    /// When a peer has last responded to a SYN with an earlier clock (rule C1).
-    lead_reported: Option<Instant>,
 }
 
 impl DelayCheck {
     /// Whether the network's delay is known to be within [`MAX_NETWORK_DELAY`].
     pub(super) fn has_passed(&self, env: &Env) -> bool {
         self.is_answered_within(env, VALID_INTERVALS)
-    }
-
-    pub(super) const fn on_lead_report(&mut self, env: &Env) {
-        self.lead_reported = Some(env.now);
-    }
-
-    /// Whether a peer has recently found the local clock ahead of its own.
-    pub(super) fn is_lead_confirmed(&self, env: &Env) -> bool {
-        self.lead_reported
-            .is_some_and(|at| env.now - at <= env.intervals(VALID_INTERVALS))
     }
 
     fn is_answered_within(&self, env: &Env, intervals: u32) -> bool {

@@ -195,19 +195,13 @@ impl ClockSkew {
     ) {
         let before = env.clock.wall(env.now);
         env.clock.set(env.now, wall);
-        let is_step = self.samples.record_step(env.now, env.own_id, before, wall);
-        #[cfg(feature = "map")]
-        {
-            let by_ms = wall.as_millis().wrapping_sub(before.as_millis());
-            if is_step {
+        if self.samples.record_step(env.now, env.own_id, before, wall) {
+            #[cfg(feature = "map")]
+            {
                 self.steady = SteadyOffset::default();
                 self.inquiry.on_step();
-            } else {
-                self.steady.on_adjustment(by_ms.cast_signed());
             }
         }
-        #[cfg(not(feature = "map"))]
-        let _ = is_step;
         self.review_own_clock(env, members, effects);
     }
 

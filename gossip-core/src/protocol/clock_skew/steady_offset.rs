@@ -4,9 +4,7 @@
 //! clock can therefore seem earlier than it is, but never later. The estimate follows each median at
 //! once, except further below the local clock: that takes lower medians for a while.
 
-use core::time::Duration;
-
-use crate::base::time::{Instant, MAX_NETWORK_DELAY};
+use crate::base::time::Instant;
 use crate::context::Env;
 
 /// How long all medians must be lower before the estimate falls below the local clock.
@@ -69,39 +67,17 @@ impl SteadyOffset {
         self.lower = None;
     }
 
-    /// Handles a small change of the wall clock, as far as it corrects the offset.
-    pub(super) fn on_adjustment(&mut self, by_ms: i64) {
-        if let Some(Estimate { offset_ms, .. }) = &mut self.estimate {
-            let rest = offset_ms.saturating_sub(by_ms);
-            *offset_ms = rest.clamp((*offset_ms).min(0), (*offset_ms).max(0));
-        }
-    }
-
-    /// Handles a median whose lag may be the ordinary delay of the network.
-    pub(super) fn on_delayed_median(&mut self, env: &Env, median: i64, basis: Basis) {
-        self.on_median(env, median.max(self.floor()), basis);
-    }
-
-    /// The lowest offset that the estimate takes without a wait.
-    fn floor(&self) -> i64 {
-        self.estimate.map_or(0, |it| it.offset_ms.min(0))
-    }
-
     pub(super) fn on_median(&mut self, env: &Env, median: i64, basis: Basis) {
         // One peer must not move the clock while the others restart.
         let is_majority = |it: Estimate| it.basis == Basis::Majority && it.is_recent(env);
         if basis != Basis::Majority && self.estimate.is_some_and(is_majority) {
             return;
         }
-        let is_first =
-            self.estimate.is_none() || (basis == Basis::Majority && !self.has_had_majority);
+        let is_first_majority = basis == Basis::Majority && !self.has_had_majority;
         self.has_had_majority |= basis == Basis::Majority;
-        // A busy start delays samples too, but hardly by this much.
-        let is_large = Duration::from_millis(median.unsigned_abs()) > MAX_NETWORK_DELAY;
-        let floor = if is_first && is_large {
-            median
-        } else {
-            self.floor()
+        let floor = match self.estimate {
+            Some(estimate) if !is_first_majority => estimate.offset_ms.min(0),
+            _ => median,
         };
         let (since, highest) = self.lower.unwrap_or((env.now, median));
         let highest = highest.max(median);

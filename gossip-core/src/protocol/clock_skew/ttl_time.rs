@@ -5,8 +5,11 @@ use core::time::Duration;
 use super::ClockSkew;
 use super::steady_offset::Basis;
 use crate::base::identity::NodeId;
-use crate::base::time::{MAX_NETWORK_DELAY, TOLERATED_OFFSET, UnixTime};
+use crate::base::time::{MAX_NETWORK_DELAY, UnixTime};
 use crate::context::{Effects, Env, Members};
+
+/// A clock that is behind the peers' by at most this much decides expiry by itself.
+const TOLERATED_LAG: Duration = Duration::from_millis(250);
 
 impl ClockSkew {
     /// Updates the estimate after a sample of `peer`.
@@ -31,22 +34,12 @@ impl ClockSkew {
         self.on_median(env, median, basis);
     }
 
-    /// Handles the clock in a response. A member that knows this node adds it only if it differs.
-    pub(crate) fn on_responded_clock(&mut self, env: &Env, wall: UnixTime) {
-        if wall.saturating_add(TOLERATED_OFFSET) < env.clock.wall(env.now) {
-            self.delay.on_lead_report(env);
-        }
-    }
-
     /// Passes a median on, unless a slow link may explain it.
     fn on_median(&mut self, env: &Env, median: i64, basis: Basis) {
-        let lag = lag_of(median);
-        if lag > MAX_NETWORK_DELAY && !self.delay.has_passed(env) {
-            self.steady.on_doubtful_median();
-        } else if lag > MAX_NETWORK_DELAY || self.delay.is_lead_confirmed(env) {
+        if lag_of(median) <= MAX_NETWORK_DELAY || self.delay.has_passed(env) {
             self.steady.on_median(env, median, basis);
         } else {
-            self.steady.on_delayed_median(env, median, basis);
+            self.steady.on_doubtful_median();
         }
     }
 
@@ -136,7 +129,7 @@ impl ClockSkew {
             return time;
         };
         let lead = Duration::from_millis(lead_ms);
-        if lead > TOLERATED_OFFSET && lead <= env.config.max_clock_skew {
+        if lead > TOLERATED_LAG && lead <= env.config.max_clock_skew {
             time.saturating_add(lead)
         } else {
             time
@@ -151,8 +144,14 @@ impl ClockSkew {
             return own;
         };
         let offset = estimate.offset_ms;
+        // Samples are as old as their datagrams, so a correct clock seems to be ahead.
+        let tolerance = if offset < 0 {
+            MAX_NETWORK_DELAY
+        } else {
+            TOLERATED_LAG
+        };
         let distance = Duration::from_millis(offset.unsigned_abs());
-        if distance > TOLERATED_OFFSET && distance <= env.config.max_clock_skew {
+        if distance > tolerance && distance <= env.config.max_clock_skew {
             UnixTime::from_millis(own.as_millis().saturating_add_signed(offset))
         } else {
             own
@@ -163,15 +162,11 @@ impl ClockSkew {
     /// if it is earlier.
     pub(crate) fn expiry_time(&self, env: &Env, members: &Members) -> UnixTime {
         let own = env.clock.wall(env.now);
-        let (peers, tolerance) = match self.steady.get(env) {
-            Some(estimate) => {
-                let time = own.as_millis().saturating_add_signed(estimate.offset_ms);
-                (UnixTime::from_millis(time), TOLERATED_OFFSET)
-            }
-            // Samples are as old as their datagrams, so a correct clock seems to be ahead.
-            None => (self.cluster_time(env, members), MAX_NETWORK_DELAY),
+        let peers = match self.steady.get(env).map(|it| it.offset_ms) {
+            Some(offset) => UnixTime::from_millis(own.as_millis().saturating_add_signed(offset)),
+            None => self.cluster_time(env, members),
         };
-        if peers.saturating_add(tolerance) < own {
+        if peers.saturating_add(MAX_NETWORK_DELAY) < own {
             peers
         } else {
             self.corrected_time(env)
