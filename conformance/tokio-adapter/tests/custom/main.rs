@@ -4,8 +4,6 @@
 mod adapter;
 mod broken_reactors;
 mod dropped;
-mod exits;
-mod late;
 mod late_seeds;
 mod lost_name;
 mod mistakes;

@@ -4,10 +4,10 @@
 //! slower resource, the queue moves into the application, where nothing refuses a request before it
 //! expires. Once most handlers outlast the timeout, the server therefore takes only as many requests
 //! as they finish in five eighths of it, and leaves the others in the node. That limit rises slowly,
-//! or as fast as the handlers do.
+//! or as fast as the handlers do. It ends once it is not reached, or no slow handler finishes.
 //!
-//! The limit ends if no slow handler finishes. They may be waiting for requests of this very topic,
-//! which must then get through.
+//! Rates are those of a whole timeout, because handlers of equal duration finish in waves. A handler
+//! counts for two timeouts, so that those which are stuck do not keep the server closed.
 
 use std::time::Duration;
 
@@ -15,13 +15,18 @@ use gossip_core::Instant;
 use gossip_core::util::part;
 
 /// The handlers are judged after each such part of a timeout.
-const PERIODS_PER_TIMEOUT: u32 = 8;
+const PERIODS_PER_TIMEOUT: usize = 8;
+/// The number of periods for which a handler counts.
+const COUNTED_PERIODS: usize = 2 * PERIODS_PER_TIMEOUT;
 /// A new limit is what they finish in this many periods.
 const MAX_BACKLOG_PERIODS: usize = 5;
 /// In each further period, it rises by one in this many. It is kept in such parts of a handler.
 const LIMIT_PER_RISE: usize = 128;
-
-const MIN_HANDLER_LIMIT: usize = 16;
+/// Earlier periods are judged too until this many handlers have finished, or a few late ones would
+/// often be the majority.
+const MIN_JUDGED_HANDLERS: usize = 32;
+/// It has room for a handler and for its call of the same topic.
+const MIN_HANDLER_LIMIT: usize = 2;
 const MIN_LOAD_PERIOD: Duration = Duration::from_millis(1);
 
 /// What has happened in one period.
@@ -29,6 +34,9 @@ const MIN_LOAD_PERIOD: Duration = Duration::from_millis(1);
 struct Period {
     /// The most time that a request had left when it was taken.
     timeout: Duration,
+    /// The handlers that began in it, and are still running.
+    running: usize,
+    /// The handlers that finished in it.
     finished: usize,
     /// Those that took a period or more.
     slow: usize,
@@ -36,53 +44,67 @@ struct Period {
     late: usize,
 }
 
+/// When a handler began.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Taken {
+    at: Instant,
+    period: usize,
+}
+
 /// The requests that a server has yielded, and whose handlers have not finished. That includes those
 /// which have expired meanwhile.
 #[derive(Debug, Default)]
 pub(super) struct Load {
-    serving: usize,
+    /// The current one first.
+    periods: [Period; COUNTED_PERIODS],
+    /// The number of the current one.
+    period: usize,
+    period_end: Instant,
     /// The longest recent one.
     timeout: Duration,
-    period_end: Instant,
-    current: Period,
-    previous: Period,
     limit: Option<usize>,
     /// When the limit was last set or reached. It ends a timeout later.
     limited_at: Instant,
 }
 
 impl Load {
-    pub(super) fn on_taken(&mut self, now: Instant, time_left: Duration) {
+    pub(super) fn on_taken(&mut self, now: Instant, time_left: Duration) -> Taken {
         self.advance(now);
-        self.current.timeout = self.current.timeout.max(time_left);
+        let [current, ..] = &mut self.periods;
+        current.timeout = current.timeout.max(time_left);
+        current.running = current.running.saturating_add(1);
         self.timeout = self.timeout.max(time_left);
-        self.serving = self.serving.saturating_add(1);
+        Taken {
+            at: now,
+            period: self.period,
+        }
     }
 
-    pub(super) fn on_finished(&mut self, now: Instant, taken_at: Instant) {
+    pub(super) fn on_finished(&mut self, now: Instant, taken: Taken) {
         self.advance(now);
-        self.current.finished = self.current.finished.saturating_add(1);
-        let took = now - taken_at;
-        if took >= self.period() {
-            self.current.slow = self.current.slow.saturating_add(1);
+        let (took, length) = (now - taken.at, self.period_length());
+        let [current, ..] = &mut self.periods;
+        current.finished = current.finished.saturating_add(1);
+        if took >= length {
+            current.slow = current.slow.saturating_add(1);
         }
-        if took >= self.timeout.max(self.period()) {
-            self.current.late = self.current.late.saturating_add(1);
+        if took >= self.timeout.max(length) {
+            current.late = current.late.saturating_add(1);
         }
-        self.serving = self.serving.saturating_sub(1);
+        if let Some(began) = self.periods.get_mut(self.period.wrapping_sub(taken.period)) {
+            began.running = began.running.saturating_sub(1);
+        }
     }
 
     pub(super) fn is_below_limit(&self) -> bool {
+        let running = || self.periods.iter().map(|it| it.running).sum::<usize>();
         self.limit
-            .is_none_or(|limit| self.serving < limit / LIMIT_PER_RISE)
+            .is_none_or(|limit| running() < limit / LIMIT_PER_RISE)
     }
 
     /// If the server must take no request, the time to ask again unless a handler finishes first.
     pub(super) fn full_until(&mut self, now: Instant) -> Option<Instant> {
         self.advance(now);
-        if self.current.slow == 0 && self.previous.slow == 0 {
-            self.limit = None;
-        }
         if self.is_below_limit() {
             return None;
         }
@@ -90,40 +112,66 @@ impl Load {
         Some(self.period_end)
     }
 
-    fn period(&self) -> Duration {
-        part(self.timeout, PERIODS_PER_TIMEOUT).max(MIN_LOAD_PERIOD)
+    fn period_length(&self) -> Duration {
+        part(self.timeout, PERIODS_PER_TIMEOUT as u32).max(MIN_LOAD_PERIOD)
     }
 
     fn advance(&mut self, now: Instant) {
         if now < self.period_end {
             return;
         }
-        let ended = std::mem::take(&mut self.current);
-        if ended.late > ended.finished / 2 {
-            let limit = ended.finished.saturating_mul(MAX_BACKLOG_PERIODS);
-            self.limit = Some(limit.max(MIN_HANDLER_LIMIT).saturating_mul(LIMIT_PER_RISE));
-            self.limited_at = now;
-        } else if now - self.limited_at < self.timeout {
-            let rise = |limit: usize| limit.saturating_add(limit / LIMIT_PER_RISE);
-            let sustained = ended
-                .slow
-                .saturating_mul(MAX_BACKLOG_PERIODS * LIMIT_PER_RISE);
-            self.limit = self.limit.map(|limit| rise(limit).max(sustained));
-        } else {
-            self.limit = None;
+        let length = self.period_length();
+        let [Period { timeout, .. }, ..] = self.periods;
+        // Nothing has happened in the periods since the current one.
+        let idle = (now - self.period_end).as_nanos().checked_div(length.as_nanos());
+        let idle = idle.and_then(|it| usize::try_from(it).ok());
+        for _ in 0..idle.unwrap_or(usize::MAX).min(COUNTED_PERIODS) {
+            self.begin_period();
         }
+        self.limit = self.next_limit(now);
         // The handlers that are still running may have had longer timeouts than the latest ones.
-        if !ended.timeout.is_zero() {
-            self.timeout = ended
-                .timeout
-                .max(self.timeout.saturating_sub(self.period()));
+        if !timeout.is_zero() {
+            self.timeout = timeout.max(self.timeout.saturating_sub(length));
         }
-        let is_next_period = now < self.period_end + self.period();
-        self.previous = if is_next_period {
-            ended
-        } else {
-            Period::default()
+        self.begin_period();
+        self.period_end = now + self.period_length();
+    }
+
+    fn begin_period(&mut self) {
+        self.period = self.period.wrapping_add(1);
+        self.periods.rotate_right(1);
+        let [current, ..] = &mut self.periods;
+        *current = Period::default();
+    }
+
+    fn last_timeout(&self) -> impl Iterator<Item = &Period> {
+        self.periods.iter().take(PERIODS_PER_TIMEOUT)
+    }
+
+    fn are_most_late(&self) -> bool {
+        let (mut finished, mut late) = (0_usize, 0_usize);
+        for period in self.last_timeout() {
+            if finished < MIN_JUDGED_HANDLERS {
+                finished = finished.saturating_add(period.finished);
+                late = late.saturating_add(period.late);
+            }
+        }
+        late > finished / 2
+    }
+
+    fn next_limit(&mut self, now: Instant) -> Option<usize> {
+        let backlog = |per_timeout: usize| {
+            per_timeout.saturating_mul(MAX_BACKLOG_PERIODS * LIMIT_PER_RISE / PERIODS_PER_TIMEOUT)
         };
-        self.period_end = now + self.period();
+        if self.are_most_late() {
+            self.limited_at = now;
+            let finished = self.last_timeout().map(|it| it.finished).sum();
+            return Some(backlog(finished).max(MIN_HANDLER_LIMIT * LIMIT_PER_RISE));
+        }
+        let slow = self.last_timeout().map(|it| it.slow).sum();
+        let is_needed = slow > 0 && now - self.limited_at < self.timeout;
+        let limit = self.limit.filter(|_| is_needed)?;
+        let risen = limit.saturating_add(limit / LIMIT_PER_RISE);
+        Some(risen.max(backlog(slow)))
     }
 }
