@@ -117,7 +117,7 @@ impl Failure {
             flaps::on_heard(env, observation);
             let is_first = observation.heard().is_none();
             if sign == Sign::ReciprocalPing {
-                observation.on_reciprocal_ping();
+                observation.on_reciprocal_ping(env.now);
             }
             let change = if hears {
                 observation.shows_hearing(env.now)

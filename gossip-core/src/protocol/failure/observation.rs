@@ -21,14 +21,16 @@
 //!
 //! - A member is always suspected and pinged before it is found silent.
 //! - The thresholds always correspond to the current window.
-//! - Flap damping doubles the timeouts at most [`MAX_FLAP_DOUBLINGS`] times, and never
+//! - Flap damping doubles the timeouts at most [`damping::MAX_FLAP_DOUBLINGS`] times, and never
 //!   beyond [`Damping::max_timeout`].
 
+mod damping;
 mod statistics;
 
 use core::net::SocketAddr;
 use core::time::Duration;
 
+pub(super) use self::damping::{Damping, Extent};
 pub use self::statistics::Heartbeats;
 use super::detector::{Detector, Thresholds, Window};
 use super::loss::{BURST_TIMEOUT, Loss, MAX_HEARING_INTERVALS};
@@ -48,10 +50,6 @@ const MAX_COUNTER_STEP: u64 = 64;
 /// A heartbeat whose counter is less than this far behind the latest one counts as reordered or
 /// duplicated. Heartbeats are sent an interval apart.
 const MAX_REORDERED_HEARTBEATS: u64 = 4;
-/// The maximum number of times that a member's timeouts are doubled because it keeps going down and
-/// coming back up (rule F43). The first recovery has no effect, because a partition causes one for
-/// every member.
-const MAX_FLAP_DOUBLINGS: u32 = 2;
 
 /// The failure detector's state for one observed member.
 // Each heartbeat reads the id and deadline of every observation, so the fields up to the first
@@ -113,33 +111,11 @@ struct Silence {
     after_refusal: Option<Duration>,
 }
 
-/// How many members stopped responding together, which selects the flap damping.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) enum Extent {
-    #[default]
-    Lone,
-    Shared,
-    Stall,
-}
-
 #[cfg(target_pointer_width = "64")]
 const _: () = assert!(
     core::mem::offset_of!(Observation, thresholds.suspect) <= 64,
     "what is read of all observations fits a cache line"
 );
-
-/// The extension of the timeouts for a member that has repeatedly gone down and come back up.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Damping {
-    /// How many times the timeouts are doubled.
-    pub(super) doublings: u8,
-    /// The same, if other members fall silent together with this one.
-    pub(super) shared_doublings: u8,
-    /// Silences that begin at or after this time are not affected.
-    pub(super) until: Instant,
-    /// No timeout is extended beyond this.
-    pub(super) max_timeout: Duration,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ObservationState {
@@ -513,43 +489,6 @@ impl Observation {
         self.damping = Damping::default();
     }
 
-    /// Sets how much the timeouts are extended for a member that keeps going down and coming back
-    /// up.
-    pub(super) const fn damp(&mut self, damping: Damping) {
-        self.damping = damping;
-    }
-
-    /// Whether the flap history still applies to the current silence.
-    pub(super) fn is_damped(&self) -> bool {
-        self.silent_from < self.damping.until
-    }
-
-    /// Whether only flap damping has kept the member from being suspected or found silent by now.
-    pub(super) fn relies_on_damping(&self, now: Instant) -> bool {
-        self.is_overdue()
-            && self.doublings() > 0
-            && now >= self.silent_from + self.thresholds.suspect + self.loss_tolerance
-    }
-
-    pub(super) const fn prolong_damping(&mut self, until: Instant) {
-        self.damping.until = until;
-    }
-
-    pub(super) const fn set_extent(&mut self, extent: Extent) {
-        self.silence.extent = extent;
-    }
-
-    /// How many times flap damping doubles the timeouts of the current silence.
-    fn doublings(&self) -> u8 {
-        match self.silence.extent {
-            _ if !self.is_damped() || self.is_refused() => 0,
-            Extent::Lone => self.damping.doublings,
-            Extent::Shared => self.damping.shared_doublings,
-            // Damping would delay `Isolated` beyond the verdict of the other side.
-            Extent::Stall => 0,
-        }
-    }
-
     /// When the observation of this generation began.
     pub(super) const fn observed_from(&self) -> Instant {
         self.observed_from
@@ -599,12 +538,14 @@ impl Observation {
     /// Records that the member does not hear this node. It sends no heartbeats meanwhile, so the gap
     /// is not loss.
     ///
-    /// The messages that it has sent since its last heartbeat no longer count.
-    pub(super) fn on_reciprocal_ping(&mut self) {
+    /// The messages that it has sent since its last heartbeat no longer count, as far as it may have
+    /// sent them without hearing this node.
+    pub(super) fn on_reciprocal_ping(&mut self, now: Instant) {
         self.is_deaf = true;
         self.last_beat = None;
         self.counter = None;
-        self.silent_from = self.silent_from.min(self.last_hearing);
+        let deaf_from = self.last_hearing.max(now - self.thresholds.overdue);
+        self.silent_from = self.silent_from.min(deaf_from);
     }
 
     /// When this node found the member silent, if it is.
@@ -702,28 +643,6 @@ impl Observation {
     fn overdue_at(&self) -> Instant {
         self.silent_from + self.limits().overdue
     }
-
-    /// When the current silence reaches a threshold, including loss tolerance and flap damping.
-    ///
-    /// The detector bounds only the threshold. The loss tolerance is added to it, and damping
-    /// doubles the sum up to [`MAX_FLAP_DOUBLINGS`] times.
-    fn crosses(&self, threshold: Duration) -> Instant {
-        let silence = threshold.saturating_add(self.loss_tolerance);
-        self.silent_from + damped(silence, self.doublings(), self.damping.max_timeout)
-    }
-
-    /// The time by which this many doublings would delay the vote, without a limit.
-    pub(super) fn damping_delay(&self, doublings: u8) -> Duration {
-        let timeout = self.thresholds.convict;
-        damped(timeout, doublings, Duration::MAX).saturating_sub(timeout)
-    }
-}
-
-/// A timeout after some doublings. The limit never shortens it.
-fn damped(timeout: Duration, doublings: u8, max: Duration) -> Duration {
-    let factor = 1_u32.checked_shl(u32::from(doublings).min(MAX_FLAP_DOUBLINGS));
-    let doubled = timeout.saturating_mul(factor.unwrap_or(1));
-    doubled.min(max).max(timeout)
 }
 
 #[cfg(test)]

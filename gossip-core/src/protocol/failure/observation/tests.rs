@@ -288,3 +288,16 @@ fn failure_is_suspected_within_sixteen_intervals_on_any_link() {
         assert!(seconds.contains(&silence.as_secs()), "{silence:?}");
     }
 }
+
+#[test]
+fn a_reciprocal_ping_leaves_the_usual_time_to_a_member_that_only_data_kept_alive() {
+    let mut observation = after(100);
+    for second in 100..120 {
+        observation.sends(at(second.into()), at(90.0));
+    }
+    observation.on_reciprocal_ping(at(120.0));
+    let Thresholds {
+        overdue, suspect, ..
+    } = observation.thresholds;
+    assert_eq!(suspicion(&observation), at(120.0) - overdue + suspect);
+}
