@@ -1,7 +1,7 @@
 //! Calls from handlers, under overload, and while a server fills, drains or fails.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -194,7 +194,12 @@ fn a_server_recovers_soon_after_its_tasks_were_late() {
         ..500 => 50_000,
         _ => 1,
     };
-    for millis in [slow_again, some_never_end] {
+    let some_end_much_later = |number: u32| match number {
+        ..500 if number.is_multiple_of(2) => 1200,
+        ..500 => 5000 + number * 7919 % 30_000,
+        _ => 1,
+    };
+    for millis in [slow_again, some_never_end, some_end_much_later] {
         // The result begins at least eight seconds after the last late task has started.
         for call in offer_load(&mut waiting_tasks(millis), 7000, 8 * MILLI) {
             assert!(call.result.is_ok(), "{call:?}");
@@ -225,6 +230,53 @@ fn tasks_that_share_a_slow_database_answer_in_time_and_refuse_the_rest() {
     let ended = offer_load(&mut cluster, 12_000, 5 * MILLI);
     // The database can answer 3,000 of these.
     assert_useful(&ended, &served.lock().unwrap(), 2400);
+}
+
+/// Node 0 serves `work` with a task per request, whose work takes one of `size` connections for
+/// `duration`. If `is_nested`, the task leaves that to a call of its own topic.
+fn pooled_tasks(size: usize, duration: Duration, is_nested: bool) -> Simulation {
+    let mut cluster = settle(Simulation::of(2).start(|_| async {}));
+    let node = cluster.handle(0);
+    cluster.spawn(0, async move {
+        let mut server = node.serve("work").unwrap();
+        let mut free_at = VecDeque::from(vec![node.now(); size]);
+        while let Some(request) = server.next().await {
+            let node = node.clone();
+            if is_nested && request.payload != "inner" {
+                Spawner::current().spawn(async move {
+                    match node.call("work", "", "inner", SECOND).await {
+                        Ok(answer) => request.reply(answer),
+                        Err(error) => request.fail(error),
+                    }
+                });
+                continue;
+            }
+            let end = free_at.pop_front().unwrap().max(node.now()) + duration;
+            free_at.push_back(end);
+            Spawner::current().spawn(async move {
+                node.sleep(end - node.now()).await.unwrap();
+                request.reply("done");
+            });
+        }
+    });
+    cluster
+}
+
+#[test]
+#[ignore = "long"]
+fn tasks_that_share_a_pool_use_most_of_it_under_twice_its_load() {
+    for (size, millis, is_nested) in [(50, 450, false), (4, 250, false), (8, 80, true)] {
+        let duration = millis * MILLI;
+        let mut cluster = pooled_tasks(size as usize, duration, is_nested);
+        let calls = 2 * size * 40_000 / millis;
+        let ended = offer_load(&mut cluster, calls as usize, duration / size / 2);
+        let answered = ended.iter().filter(|it| it.result.is_ok()).count();
+        let capacity = ended.len() / 2;
+        assert!(
+            10 * answered >= 6 * capacity,
+            "{size}: {answered} of {capacity}"
+        );
+    }
 }
 
 #[test]

@@ -143,6 +143,7 @@ impl Host {
         // A view cannot change the node, so its panic affects only its caller.
         let result = threads::in_view(|| catch_unwind(AssertUnwindSafe(|| view(&state.node))));
         drop(state);
+        threads::run_deferred();
         result.unwrap_or_else(|panic| resume_unwind(panic))
     }
 

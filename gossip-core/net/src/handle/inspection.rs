@@ -150,7 +150,8 @@ impl Handle {
     ///
     /// # Panics
     /// If `view` uses this node other than through its argument, [`Handle::id`] and
-    /// [`Handle::name`]. The node keeps running.
+    /// [`Handle::name`]. The node keeps running. A receiver, watch or request that `view` drops ends
+    /// once it has returned.
     pub fn read<R>(&self, view: impl FnOnce(&Node) -> R) -> R {
         self.owner.read(view)
     }

@@ -82,11 +82,11 @@ impl Replication<'_> {
 
 impl Drop for Replication<'_> {
     fn drop(&mut self) {
-        let Some(mut state) = self.host.lock_to_drop() else {
-            return;
-        };
-        if let Some((wait, _)) = state.replication_waits.remove(&self.waiter.id()) {
-            state.node.end_replication_wait(wait);
-        }
+        let id = self.waiter.id();
+        self.host.clean_up(move |state| {
+            if let Some((wait, _)) = state.replication_waits.remove(&id) {
+                state.node.end_replication_wait(wait);
+            }
+        });
     }
 }

@@ -42,15 +42,14 @@ struct LeaveOnDrop(Host);
 
 impl Drop for LeaveOnDrop {
     fn drop(&mut self) {
-        let Some(mut state) = self.0.lock_to_drop() else {
-            return;
-        };
-        state.has_owner = false;
-        if matches!(state.node.standing(), Standing::Leaving | Standing::Left) {
-            state.patience.get_or_insert(Patience::Graceful);
-            state.request_turn();
-        } else {
-            state.leave_within(HAND_OVER_TIMEOUT);
-        }
+        self.0.clean_up(move |state| {
+            state.has_owner = false;
+            if matches!(state.node.standing(), Standing::Leaving | Standing::Left) {
+                state.patience.get_or_insert(Patience::Graceful);
+                state.request_turn();
+            } else {
+                state.leave_within(HAND_OVER_TIMEOUT);
+            }
+        });
     }
 }

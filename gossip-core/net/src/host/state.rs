@@ -199,11 +199,14 @@ impl Host {
         Guard::new(&self.state, self.caller)
     }
 
-    /// The lock for a destructor. `None` while a panic unwinds a view of this thread, because a
-    /// second one would abort the process.
-    pub(crate) fn lock_to_drop(&self) -> Option<Guard<'_>> {
-        let is_unwinding_view = thread::panicking() && self.is_locked_by_this_thread();
-        (!is_unwinding_view).then(|| self.lock())
+    /// Runs the part of a destructor that needs the lock. Inside a view, it runs once that has ended.
+    pub(crate) fn clean_up(&self, action: impl FnOnce(&mut State) + 'static) {
+        if self.is_locked_by_this_thread() {
+            let host = self.clone();
+            threads::defer(move || host.clean_up(action));
+        } else {
+            action(&mut self.lock());
+        }
     }
 
     pub(crate) fn is_locked_by_this_thread(&self) -> bool {

@@ -1,7 +1,7 @@
 //! What the current thread may do with a node: whether it runs a pump, and whether it must wait
 //! because the process is exiting.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
@@ -18,6 +18,7 @@ static NODES_ENDED: OnceLock<()> = OnceLock::new();
 std::thread_local! {
     static IS_PUMPING: Cell<bool> = const { Cell::new(false) };
     static IS_IN_VIEW: Cell<bool> = const { Cell::new(false) };
+    static DEFERRED: RefCell<Vec<Box<dyn FnOnce()>>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Marks this thread as inside a pump, where a waker or a transport may use or drop a handle. Holds
@@ -47,6 +48,17 @@ pub(crate) fn in_view<R>(view: impl FnOnce() -> R) -> R {
     let result = view();
     IS_IN_VIEW.set(was_in_view);
     result
+}
+
+/// Keeps an action until the current view has ended. A thread that is ending discards it.
+pub(crate) fn defer(action: impl FnOnce() + 'static) {
+    let _ = DEFERRED.try_with(|it| it.borrow_mut().push(Box::new(action)));
+}
+
+pub(crate) fn run_deferred() {
+    for action in DEFERRED.try_with(RefCell::take).unwrap_or_default() {
+        action();
+    }
 }
 
 /// Runs `end_nodes` on the exiting thread, while the application's other threads are held.

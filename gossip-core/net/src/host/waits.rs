@@ -103,10 +103,11 @@ impl Waiter {
 
 impl Drop for Waiter {
     fn drop(&mut self) {
-        let Some(mut state) = self.host.lock_to_drop() else {
-            return;
-        };
-        state.waiters.deregister(self.id, self.interest);
+        let interest = self.interest;
+        let id = self.id;
+        self.host.clean_up(move |state| {
+            state.waiters.deregister(id, interest);
+        });
     }
 }
 
@@ -163,12 +164,10 @@ impl EventStream {
 
 impl Drop for EventStream {
     fn drop(&mut self) {
-        let Some(mut state) = self.owner.lock_to_drop() else {
-            return;
-        };
-        let state = &mut *state;
-        state.router.set_queue_read(&mut state.node, false);
-        state.node.close_outcome_events();
+        self.owner.clean_up(move |state| {
+            state.router.set_queue_read(&mut state.node, false);
+            state.node.close_outcome_events();
+        });
     }
 }
 
@@ -315,10 +314,10 @@ impl AgreementWait<'_> {
 
 impl Drop for AgreementWait<'_> {
     fn drop(&mut self) {
-        let Some(mut state) = self.host.lock_to_drop() else {
-            return;
-        };
-        state.node.end_wait(self.key);
+        let key = self.key.clone();
+        self.host.clean_up(move |state| {
+            state.node.end_wait(&key);
+        });
     }
 }
 

@@ -44,20 +44,29 @@ fn a_consumer_that_is_dropped_by_an_unrelated_panic_does_not_stop_the_node() {
 }
 
 #[test]
-fn consumers_that_are_dropped_inside_a_view_panic_only_once() {
-    let (host, events, _driver) = joining(None);
-    let node = handle(&host);
-    let consumers = (
-        events,
-        node.serve("topic").unwrap(),
-        node.messages("topic").unwrap(),
-        node.subscribe(),
-        node.watch_members(),
-        node.map().watch_prefix(""),
-    );
-    let view = AssertUnwindSafe(|| node.read(move |_| drop(consumers)));
-    assert!(catch_unwind(view).is_err());
-    assert!(host.is_running());
+fn a_consumer_that_is_dropped_inside_a_view_ends_after_it() {
+    for panics in [false, true] {
+        let (host, events, _driver) = joining(None);
+        let node = handle(&host);
+        let consumers = (
+            events,
+            node.serve("topic").unwrap(),
+            node.messages("topic").unwrap(),
+            node.subscribe(),
+            node.watch_members(),
+            node.map().watch_prefix(""),
+        );
+        let offers = || node.member(node.id()).unwrap().attributes.len();
+        assert_eq!(offers(), 1);
+        let view = move |_: &Node| {
+            let _consumers = consumers;
+            assert!(!panics, "in the application");
+        };
+        let outcome = catch_unwind(AssertUnwindSafe(|| node.read(view)));
+        assert_eq!(outcome.is_err(), panics);
+        assert!(host.is_running());
+        assert_eq!(offers(), 0);
+    }
 }
 
 #[test]

@@ -123,7 +123,9 @@ impl Load {
         let length = self.period_length();
         let [Period { timeout, .. }, ..] = self.periods;
         // Nothing has happened in the periods since the current one.
-        let idle = (now - self.period_end).as_nanos().checked_div(length.as_nanos());
+        let idle = (now - self.period_end)
+            .as_nanos()
+            .checked_div(length.as_nanos());
         let idle = idle.and_then(|it| usize::try_from(it).ok());
         for _ in 0..idle.unwrap_or(usize::MAX).min(COUNTED_PERIODS) {
             self.begin_period();

@@ -46,12 +46,11 @@ iterable!(Messages);
 
 impl Drop for Messages {
     fn drop(&mut self) {
-        let Some(mut state) = self.waiter.host().lock_to_drop() else {
-            return;
-        };
-        let state = &mut *state;
-        (state.router).stop_receiving(&mut state.node, self.waiter.id());
-        state.request_turn();
+        let id = self.waiter.id();
+        self.waiter.host().clean_up(move |state| {
+            (state.router).stop_receiving(&mut state.node, id);
+            state.request_turn();
+        });
     }
 }
 
@@ -79,10 +78,10 @@ impl SendWait {
 
 impl Drop for SendWait {
     fn drop(&mut self) {
-        let Some(mut state) = self.waiter.host().lock_to_drop() else {
-            return;
-        };
-        state.router.end_send(self.message);
+        let message = self.message;
+        self.waiter.host().clean_up(move |state| {
+            state.router.end_send(message);
+        });
     }
 }
 

@@ -9,9 +9,9 @@ use std::task::{Context, Poll, Waker, ready};
 
 use futures_core::Stream;
 use gossip_core::hosting::{HostedRequests, OFFER_PREFIX};
-use gossip_core::{AnswerToken, Instant, Key, MAX_KEY, NodeId, Value};
+use gossip_core::{AnswerToken, Key, MAX_KEY, NodeId, Value};
 
-use super::load::Load;
+use super::load::{Load, Taken};
 use crate::api::placement::offer_attribute;
 use crate::api::write_error::WriteError;
 use crate::handle::Handle;
@@ -19,6 +19,7 @@ use crate::handle::watches::blocking::iterable;
 use crate::handle::watches::sources::Queries;
 use crate::host::requests::reply::{encode_error, encode_value};
 use crate::host::state::Host;
+use crate::host::threads;
 use crate::host::waiters::Interest;
 use crate::host::waits::Waiter;
 
@@ -112,14 +113,9 @@ impl<T> Stream for Server<T> {
             let now = self.host.clock().now();
             let time_left = query.deadline.saturating_duration_since(now);
             let taken_at = self.host.clock.convert(now);
-            self.handlers.lock().0.on_taken(taken_at, time_left);
-            let reply = Reply {
-                host: self.host.clone(),
-                handlers: Arc::clone(&self.handlers),
-                taken_at,
-                token: query.token,
-                is_sent: AtomicBool::new(false),
-            };
+            let taken = self.handlers.lock().0.on_taken(taken_at, time_left);
+            let handlers = Arc::clone(&self.handlers);
+            let reply = Reply::new(self.host.clone(), handlers, taken, query.token);
             match (self.decode)(query.payload) {
                 Ok(payload) => {
                     return Poll::Ready(Some(Request {
@@ -139,12 +135,12 @@ iterable!(Server<T>, T);
 
 impl<T> Drop for Server<T> {
     fn drop(&mut self) {
-        let Some(mut state) = self.host.lock_to_drop() else {
-            return;
-        };
-        state.remove_offer(&self.attribute);
-        let now = state.now();
-        state.node.withdraw_topic(now, self.topic.clone());
+        let (topic, attribute) = (self.topic.clone(), self.attribute.clone());
+        self.host.clean_up(move |state| {
+            state.remove_offer(&attribute);
+            let now = state.now();
+            state.node.withdraw_topic(now, topic);
+        });
     }
 }
 
@@ -192,18 +188,28 @@ impl<T> Request<T> {
 struct Reply {
     host: Host,
     handlers: Arc<Handlers>,
-    taken_at: Instant,
+    taken: Taken,
     token: AnswerToken,
     is_sent: AtomicBool,
 }
 
 impl Reply {
+    const fn new(host: Host, handlers: Arc<Handlers>, taken: Taken, token: AnswerToken) -> Self {
+        Self {
+            host,
+            handlers,
+            taken,
+            token,
+            is_sent: AtomicBool::new(false),
+        }
+    }
+
     fn send(&self, answer: Vec<u8>) {
         if !self.is_sent.swap(true, Relaxed) {
             // The caller has given up, or learns of the failure. The handler can change neither.
             let _ = self.host.send_reply(self.token, answer);
             let mut handlers = self.handlers.lock();
-            handlers.0.on_finished(self.host.now(), self.taken_at);
+            handlers.0.on_finished(self.host.now(), self.taken);
             let server = handlers.1.take();
             drop(handlers);
             if let Some(server) = server {
@@ -215,12 +221,16 @@ impl Reply {
 
 impl Drop for Reply {
     fn drop(&mut self) {
-        let is_unwinding_view = std::thread::panicking() && self.host.is_locked_by_this_thread();
-        if !*self.is_sent.get_mut() && !is_unwinding_view {
-            self.send(encode_error(
-                "the handler dropped the request without an answer",
-            ));
+        if *self.is_sent.get_mut() {
+            return;
         }
+        if !self.host.is_locked_by_this_thread() {
+            let reason = "the handler dropped the request without an answer";
+            return self.send(encode_error(reason));
+        }
+        let (host, handlers) = (self.host.clone(), Arc::clone(&self.handlers));
+        let Self { taken, token, .. } = *self;
+        threads::defer(move || drop(Self::new(host, handlers, taken, token)));
     }
 }
 

@@ -40,10 +40,9 @@ impl PagedListing {
 
 impl Drop for PagedListing {
     fn drop(&mut self) {
-        let Some(mut state) = self.0.host().lock_to_drop() else {
-            return;
-        };
         let id = self.0.id().0;
-        state.node.end_listing(id);
+        self.0.host().clean_up(move |state| {
+            state.node.end_listing(id);
+        });
     }
 }

@@ -245,12 +245,11 @@ iterable!(StateWatch);
 
 impl Drop for StateWatch {
     fn drop(&mut self) {
-        let Some(mut state) = self.waiter.host().lock_to_drop() else {
-            return;
-        };
-        let state = &mut *state;
-        if let Some(watcher) = state.state_watchers.remove(self.waiter.id()) {
-            state.node.end_state_watch(watcher);
-        }
+        let id = self.waiter.id();
+        self.waiter.host().clean_up(move |state| {
+            if let Some(watcher) = state.state_watchers.remove(id) {
+                state.node.end_state_watch(watcher);
+            }
+        });
     }
 }

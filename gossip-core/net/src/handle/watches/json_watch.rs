@@ -88,8 +88,8 @@ impl<T: DeserializeOwned> JsonSource<T> {
 impl<T> Drop for JsonSource<T> {
     fn drop(&mut self) {
         let id = self.waiter.id().0;
-        if let Some(mut state) = self.waiter.host().lock_to_drop() {
+        self.waiter.host().clean_up(move |state| {
             state.node.remove_watch(id);
-        }
+        });
     }
 }

@@ -182,13 +182,12 @@ iterable!(MemberStateWatch);
 
 impl Drop for MemberStateWatch {
     fn drop(&mut self) {
-        let Some(mut state) = self.waiter.host().lock_to_drop() else {
-            return;
-        };
-        let state = &mut *state;
-        state.member_views.remove(self.waiter.id());
-        if let Some(watcher) = state.state_watchers.remove(self.waiter.id()) {
-            state.node.end_state_watch(watcher);
-        }
+        let id = self.waiter.id();
+        self.waiter.host().clean_up(move |state| {
+            state.member_views.remove(id);
+            if let Some(watcher) = state.state_watchers.remove(id) {
+                state.node.end_state_watch(watcher);
+            }
+        });
     }
 }

@@ -208,11 +208,10 @@ impl PrefixSource {
 
 impl Drop for PrefixSource {
     fn drop(&mut self) {
-        let Some(mut state) = self.waiter.host().lock_to_drop() else {
-            return;
-        };
         let id = self.waiter.id().0;
-        state.node.remove_watch(id);
+        self.waiter.host().clean_up(move |state| {
+            state.node.remove_watch(id);
+        });
     }
 }
 

@@ -73,9 +73,9 @@ iterable!(RingWatch);
 
 impl Drop for RingWatch {
     fn drop(&mut self) {
-        let Some(mut state) = self.waiter.host().lock_to_drop() else {
-            return;
-        };
-        state.member_views.remove(self.waiter.id());
+        let id = self.waiter.id();
+        self.waiter.host().clean_up(move |state| {
+            state.member_views.remove(id);
+        });
     }
 }

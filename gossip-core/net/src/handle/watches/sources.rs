@@ -41,10 +41,10 @@ iterable!(Subscription);
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        let Some(mut state) = self.0.host().lock_to_drop() else {
-            return;
-        };
-        state.router.unsubscribe(self.0.id());
+        let id = self.0.id();
+        self.0.host().clean_up(move |state| {
+            state.router.unsubscribe(id);
+        });
     }
 }
 
@@ -100,10 +100,10 @@ iterable!(MemberWatch);
 
 impl Drop for MemberWatch {
     fn drop(&mut self) {
-        let Some(mut state) = self.waiter.host().lock_to_drop() else {
-            return;
-        };
-        state.member_views.remove(self.waiter.id());
+        let id = self.waiter.id();
+        self.waiter.host().clean_up(move |state| {
+            state.member_views.remove(id);
+        });
     }
 }
 
@@ -142,12 +142,11 @@ iterable!(Queries);
 
 impl Drop for Queries {
     fn drop(&mut self) {
-        let Some(mut state) = self.waiter.host().lock_to_drop() else {
-            return;
-        };
-        let state = &mut *state;
-        state.router.stop_serving(&mut state.node, self.waiter.id());
-        state.request_turn();
+        let id = self.waiter.id();
+        self.waiter.host().clean_up(move |state| {
+            state.router.stop_serving(&mut state.node, id);
+            state.request_turn();
+        });
     }
 }
 
@@ -214,13 +213,12 @@ iterable!(Answers);
 
 impl Drop for Answers {
     fn drop(&mut self) {
-        let Some(mut state) = self.waiter.host().lock_to_drop() else {
-            return;
-        };
-        let state = &mut *state;
-        state.requests.held_queries.remove(&self.query);
-        state.router.close_query(&mut state.node, self.query);
-        state.request_turn();
+        let query = self.query;
+        self.waiter.host().clean_up(move |state| {
+            state.requests.held_queries.remove(&query);
+            state.router.close_query(&mut state.node, query);
+            state.request_turn();
+        });
     }
 }
 

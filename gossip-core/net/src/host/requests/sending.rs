@@ -199,10 +199,11 @@ impl<'a> RequestWait<'a> {
 
 impl Drop for RequestWait<'_> {
     fn drop(&mut self) {
-        if !self.is_done
-            && let Some(mut state) = self.waiter.host().lock_to_drop()
-        {
-            state.cancel_request(self.waiter.id(), self.lane.as_ref());
+        if !self.is_done {
+            let (id, lane) = (self.waiter.id(), self.lane.take());
+            self.waiter
+                .host()
+                .clean_up(move |state| state.cancel_request(id, lane.as_ref()));
         }
     }
 }
