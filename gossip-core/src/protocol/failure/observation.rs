@@ -405,16 +405,20 @@ impl Observation {
 
     /// Discounts a process pause of `gap` from the member's silence.
     ///
-    /// Messages sent during the pause may still be queued, so the member gets more time. A further
-    /// pause counts as silence if the process has run for long enough to hear the member in between
-    /// (rule F48). Call this before [`Self::skip_sample`].
+    /// Messages sent during the pause may still be queued, so the member gets more time. If the
+    /// process has run for long enough to hear the member since the last pause, this one counts as
+    /// silence, but leaves time for a ping (rule F48). Call this before [`Self::skip_sample`].
     pub(super) fn discount_pause(&mut self, now: Instant, gap: Duration, interval: Duration) {
         self.last_hearing = (self.last_hearing + gap).min(now);
         let is_first = !core::mem::replace(&mut self.silence.has_paused, true);
         let has_barely_run = now - gap < self.samples_from;
-        if is_first || has_barely_run {
-            self.silent_from = (self.silent_from + gap).min(now);
-        }
+        let discounted = (self.silent_from + gap).min(now);
+        self.silent_from = if is_first || has_barely_run {
+            discounted
+        } else {
+            let max = self.thresholds.suspect.saturating_sub(part(interval, 2));
+            self.silent_from.max(now - max).min(discounted)
+        };
         match self.state {
             ObservationState::Alive if is_first => {
                 let max = self

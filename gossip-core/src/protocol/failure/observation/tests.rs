@@ -301,3 +301,25 @@ fn a_reciprocal_ping_leaves_the_usual_time_to_a_member_that_only_data_kept_alive
     } = observation.thresholds;
     assert_eq!(suspicion(&observation), at(120.0) - overdue + suspect);
 }
+
+#[test]
+fn no_message_counts_after_a_reciprocal_ping_until_the_member_hears_again() {
+    let mut observation = after(100);
+    let usual = suspicion(&observation);
+    observation.on_reciprocal_ping(at(100.0));
+    observation.sends(at(100.0), at(90.0));
+    assert_eq!(suspicion(&observation), usual);
+    observation.shows_hearing(at(101.0));
+    observation.sends(at(102.0), at(90.0));
+    assert_eq!(suspicion(&observation), usual + 3 * SECOND);
+}
+
+#[test]
+fn a_second_pause_counts_as_silence_but_leaves_time_for_a_ping() {
+    let mut observation = after(100);
+    for resumed in [104.0, 108.6] {
+        observation.discount_pause(at(resumed), 4 * SECOND, SECOND);
+        observation.skip_sample(at(resumed), SECOND);
+    }
+    assert_eq!(suspicion(&observation), at(108.6) + SECOND / 2);
+}
