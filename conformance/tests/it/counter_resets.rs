@@ -1,8 +1,8 @@
 //! Deleting, expiring and restoring counters that are in use.
 
 use conformance::sim::Durability;
-use conformance::sim::network::Delay;
-use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, key, value};
+use conformance::sim::network::{Delay, Effect, Scope};
+use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, hosts, key, value};
 use gossip_core::{AtomicBatch, Command, CommandError, Event, Policy};
 
 fn add(cluster: &mut Cluster, number: usize, by: i64) {
@@ -254,6 +254,28 @@ fn a_value_that_overtakes_the_delete_of_a_counter_is_no_conflict() {
     assert_eq!(cluster.read(2, "hits"), ["text"]);
     let is_conflict = |it: &Event| matches!(it, Event::Conflict { .. });
     assert_eq!(cluster.count_events(is_conflict), 0);
+}
+
+#[test]
+fn a_put_over_a_counter_repeats_no_conflict() {
+    let conflicts = [false, true].map(|was_counter| {
+        let mut cluster = Cluster::of(5).form();
+        if was_counter {
+            add(&mut cluster, 4, 1);
+        }
+        cluster.pass(2 * SECOND);
+        let late = Effect::Delay(Delay::constant(150 * MILLI));
+        cluster.disturb(Scope::From(hosts([2])), late);
+        for writer in 0..3 {
+            cluster.put(writer, "hits", writer.to_string());
+        }
+        cluster.pass(5 * SECOND);
+        let events = cluster.events().iter().filter(|it| it.by == 3);
+        events
+            .filter(|it| matches!(it.event, Event::Conflict { .. }))
+            .count()
+    });
+    assert_eq!(conflicts, [2, 2]);
 }
 
 #[test]

@@ -392,6 +392,38 @@ fn a_restarted_node_knows_the_time_of_the_cluster_once_it_is_ready() {
 }
 
 #[test]
+fn a_restarted_seed_that_its_peers_call_knows_their_time_once_it_is_ready() {
+    for seed in 0..12 {
+        let mut cluster = Cluster::of(5).seed(seed).seeds([0]).form();
+        cluster.set_clock(0, -20_000);
+        cluster.pass(45 * SECOND);
+        cluster.crash(0);
+        cluster.pass(u32::try_from(seed).unwrap() * 400 * MILLI);
+        cluster.restart(0);
+        cluster.until(MINUTE, |it| it.node(0).readiness().is_ready());
+        let [own, peer] = [0, 1].map(|it| cluster.node(it).ttl_start().as_millis());
+        assert!(own.abs_diff(peer) < 2000, "seed {seed}");
+    }
+}
+
+#[test]
+fn the_lead_of_a_stored_stamp_expires_no_value() {
+    let mut cluster = Cluster::of(5).seeds(0..3).disks(Durability::Synced).form();
+    cluster.set_clock(0, 3000);
+    cluster.pass(MINUTE);
+    for writer in [0, 2] {
+        cluster.put(writer, "stamp", "with the lead");
+        cluster.pass(50 * MILLI);
+    }
+    cluster.leave(2);
+    cluster.pass(1200 * MILLI);
+    cluster.restart(2);
+    cluster.until(MINUTE, |it| it.node(2).readiness().is_ready());
+    let node = cluster.node(2);
+    assert!(node.expiry_time() <= node.wall_clock());
+}
+
+#[test]
 fn a_link_that_hides_the_time_of_the_cluster_delays_readiness_only_for_a_while() {
     let delay = Delay::constant(2500 * MILLI);
     let mut cluster = Cluster::of(3).spare(1).delay(delay).form();

@@ -222,10 +222,16 @@ impl ExchangeStep {
     }
 
     /// Adds the local clock to the response to a SYN if the sender's clock differs, or if the
-    /// sender is unknown, which may be due to skew (rule C1).
+    /// sender is unknown, which may be due to skew (rule C1). If both hold, the next step has it too: a
+    /// node that is called after its restart may join without a SYN of its own.
     pub(super) fn plan_clock(&mut self, env: &Env, theirs: Option<UnixTime>) {
         let differs = theirs.is_some_and(|it| is_skewed(env, it) || needs_correction(env, it));
-        if self.head.leg == FIRST_EXCHANGE_STEP && (differs || self.is_stranger) {
+        let is_needed = match self.head.leg.checked_sub(FIRST_EXCHANGE_STEP) {
+            Some(0) => differs || self.is_stranger,
+            Some(1) => differs && self.is_stranger,
+            _ => false,
+        };
+        if is_needed {
             self.plan.push(Planned::Clock);
         }
     }

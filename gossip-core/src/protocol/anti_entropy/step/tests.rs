@@ -212,7 +212,10 @@ fn clock_is_sent_to_strangers_and_skewed_members() {
         (1, true, false, true),
         (1, false, true, true),
         (1, false, false, false),
-        (2, true, true, false),
+        (2, true, true, true),
+        (2, true, false, false),
+        (2, false, true, false),
+        (3, true, true, false),
     ] {
         let mut step = step(&context, number, ModeTag::PushPull, HASH);
         step.is_stranger = is_stranger;
