@@ -306,7 +306,6 @@ impl Node {
         }
         let before = core::mem::replace(&mut env.config.seeds, seeds);
         self.local.expect_answer();
-        #[cfg(feature = "unstable-hosting")]
         self.local.on_seeds_changed(env);
         if members.table.live_len() <= 1 {
             return effects.contact_all_seeds(env);

@@ -25,9 +25,7 @@ impl Node {
         if matches!(self.local.standing(), Standing::Joining | Standing::Up) {
             self.flush();
         }
-        let knows_cluster = self.local.knows_cluster(&self.env);
-        self.local
-            .leave(&self.env, &mut self.effects, knows_cluster);
+        self.local.leave(&self.env, &mut self.effects);
         #[cfg(feature = "map")]
         self.shared_map.begin_hand_over();
         #[cfg(any(feature = "map", feature = "broadcast-channel"))]

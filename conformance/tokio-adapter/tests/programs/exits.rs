@@ -234,13 +234,20 @@ fn the_nodes_of_a_runtime_leave_together() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_is_dropped_before_it_has_joined_waits_for_a_slow_seed() {
-    for is_broadcast in [false, true] {
+    // A node with `bootstrap` or with late seeds is ready before it has found its cluster.
+    let cases = [
+        (true, "seeds"),
+        (false, "seeds"),
+        (false, "bootstrap"),
+        (false, "late seeds"),
+    ];
+    for (is_broadcast, how) in cases {
         let network = MemoryNetwork::new();
         let (seed, own) = ("10.0.0.1:1".parse().unwrap(), "10.0.0.2:1".parse().unwrap());
         let start = |name, address| {
             let mut config = Config::new(name, address);
-            config.node.seeds = vec![seed];
-            config.node.bootstrap = address == seed;
+            config.node.seeds = Vec::from_iter((how != "late seeds").then_some(seed));
+            config.node.bootstrap = address == seed || how != "seeds";
             let builder = Builder::new(config).clock(TokioClock::current());
             spawn_with(builder.transport(network.bind(address).unwrap()))
         };
@@ -249,6 +256,9 @@ async fn a_node_that_is_dropped_before_it_has_joined_waits_for_a_slow_seed() {
         let mut broadcasts = member.broadcasts("purge").unwrap();
         network.block(own, seed);
         let (node, _) = start("job", own).await.unwrap();
+        if how == "late seeds" {
+            node.set_seeds(&[seed.to_string()]).unwrap();
+        }
         if is_broadcast {
             node.broadcast("purge", "all").unwrap();
         } else {
@@ -259,6 +269,6 @@ async fn a_node_that_is_dropped_before_it_has_joined_waits_for_a_slow_seed() {
         network.heal();
         let heard = member.timeout(TIMEOUT, broadcasts.next()).await.flatten();
         assert_eq!(matches!(heard, Some(Event::Broadcast { .. })), is_broadcast);
-        assert_eq!(member.map().get("job").is_some(), !is_broadcast);
+        assert_eq!(member.map().get("job").is_some(), !is_broadcast, "{how}");
     }
 }

@@ -93,6 +93,8 @@ pub(crate) struct State {
     pub(crate) keeper: Option<Weak<Keeper>>,
     /// Set once the last owner or the event loop has been dropped, which makes the node leave.
     pub(crate) patience: Option<Patience>,
+    /// Whether the drop of the last owner has waited for a graceful leave, so that an exit need not.
+    pub(crate) has_awaited_leave: bool,
     /// Whether a watch has found that the cluster's map has not arrived.
     is_map_awaited: bool,
     /// Whether a panic under the lock may have left the node inconsistent.
@@ -156,6 +158,7 @@ impl Host {
             has_owner: true,
             keeper: None,
             patience: None,
+            has_awaited_leave: false,
             is_map_awaited: false,
             has_panicked: false,
             faults: Faults::default(),

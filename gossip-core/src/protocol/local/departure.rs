@@ -61,7 +61,7 @@ pub(crate) struct Holding<'a> {
 pub(crate) struct Departure {
     pub(crate) stage: LeaveStage,
     pub(crate) began: Instant,
-    /// Whether the node had joined its cluster, or was entitled to start one.
+    /// Whether the node had joined its cluster, or had started one and awaited no seed.
     pub(crate) knows_cluster: bool,
     /// Until when a node that was still joining waits for its seeds.
     pub(super) joins_until: Instant,

@@ -56,6 +56,7 @@ impl Local {
             self.joining.cause = JoinCause::NoSeeds;
         }
         self.restart_join_timeouts(env, effects);
+        self.on_seeds_changed(env);
         if env.config.bootstrap {
             self.start_alone(env, members, clocks, effects);
         }
@@ -340,15 +341,17 @@ impl Local {
 
     /// Starts leaving, without announcing it yet. `knows_cluster` is whether this node has joined
     /// its cluster or may start one.
-    pub(crate) fn leave(&mut self, env: &Env, effects: &mut Effects, knows_cluster: bool) {
+    pub(crate) fn leave(&mut self, env: &Env, effects: &mut Effects) {
         debug_assert!(matches!(self.standing, Standing::Joining | Standing::Up));
         self.standing = Standing::Leaving;
         log!(debug, effects.logger, "join", "leaving");
+        let seeks_until = self.seeks_cluster_until(env);
+        let joins_until = effects.timers.get(Timer::Announce).max(seeks_until);
         self.departure = Some(Departure {
             stage: LeaveStage::Draining,
             began: env.now,
-            knows_cluster,
-            joins_until: effects.timers.get(Timer::Announce).unwrap_or(env.now),
+            knows_cluster: seeks_until.is_none(),
+            joins_until: joins_until.unwrap_or(env.now),
             has_unsent_answers: false,
             had_work: false,
         });

@@ -8,7 +8,6 @@ use core::net::SocketAddr;
 use super::machine::Local;
 use super::standing::Standing;
 use crate::api::seed::SeedList;
-#[cfg(feature = "unstable-hosting")]
 use crate::base::time::Instant;
 use crate::context::{Env, Members};
 
@@ -102,8 +101,7 @@ pub(super) struct Tracker {
     has_unresolved_name: bool,
     /// The seed addresses that lead back to this node, although it advertises another one.
     aliases: Vec<SocketAddr>,
-    /// When the seeds that were set last have had as long to answer as those at a start.
-    #[cfg(feature = "unstable-hosting")]
+    /// When the seeds that were set last have had time to answer.
     answer_deadline: Option<Instant>,
 }
 
@@ -186,7 +184,6 @@ impl Local {
     }
 
     /// The readiness that a lone node would have if it had started with its current seeds.
-    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn lone_readiness(&self, env: &Env) -> Readiness {
         let (tracker, seeds) = (&self.readiness, &env.config.seeds);
         let expects_answer =
@@ -201,9 +198,15 @@ impl Local {
     }
 
     /// Gives new seeds time to answer.
-    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn on_seeds_changed(&mut self, env: &Env) {
         self.readiness.answer_deadline = Some(env.in_intervals(JOIN_IDLE_INTERVALS));
+    }
+
+    /// Until when the seeds may still answer, if this node has not found their cluster. A node with
+    /// `bootstrap` or with late seeds is ready before that.
+    pub(super) fn seeks_cluster_until(&self, env: &Env) -> Option<Instant> {
+        let is_settled = self.has_peer_table() || self.lone_readiness(env).is_ready();
+        self.readiness.answer_deadline.filter(|_| !is_settled)
     }
 
     /// Latches readiness, so that the failure of other members does not take this node out of

@@ -275,7 +275,7 @@ fn progress_extends_a_join_up_to_thirty_intervals() {
 fn a_node_repeats_its_departure_and_then_clears_all_timers() {
     let (mut local, mut context) = up();
     let before = frontier(&context);
-    local.leave(&context.env, &mut context.effects, true);
+    local.leave(&context.env, &mut context.effects);
     local.declare_leaving(&context.env, &mut context.members, &mut context.effects);
     let pushes = core::iter::from_fn(|| {
         context.env.now = context.effects.timers.next()?;
@@ -757,7 +757,7 @@ fn no_agreement_while_joining_or_leaving() {
     show(&mut context, other, b"1");
     let (emitted, _) = reviewed(&mut local, &mut context);
     assert_matches!(emitted[..], [Event::AgreementLost { .. }]);
-    local.leave(&context.env, &mut context.effects, true);
+    local.leave(&context.env, &mut context.effects);
     local.declare_leaving(&context.env, &mut context.members, &mut context.effects);
     attributes::set(
         &context.env,

@@ -152,6 +152,7 @@ impl Drop for Takeover {
         }
         // No handle remains to receive the outcome.
         let _ = block_on(DROP_TIMEOUT, self.host.ended());
+        self.host.lock().has_awaited_leave = true;
         let is_closing = slot.is_none_or(|slot| slot.lock().is_none());
         if is_closing {
             // Another thread has taken the pump, and saves the store however slow the disk is.

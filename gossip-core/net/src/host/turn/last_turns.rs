@@ -146,6 +146,7 @@ impl State {
         let now = self.now();
         let deadline = match self.patience {
             Some(Patience::Until(earlier)) => earlier.min(now + timeout),
+            Some(Patience::Graceful) if self.has_awaited_leave => now,
             Some(Patience::Graceful) | None => now + timeout,
         };
         self.patience = Some(Patience::Until(deadline));
