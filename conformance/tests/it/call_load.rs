@@ -209,6 +209,45 @@ fn a_server_recovers_soon_after_its_tasks_were_late() {
 
 #[test]
 #[ignore = "long"]
+fn a_limit_that_has_not_helped_ends_with_the_lateness() {
+    let mut cluster = waiting_tasks(|number| match number {
+        ..500 => 1000 + number % 7 * 90,
+        _ => 650 + number % 5 * 25,
+    });
+    for call in offer_load(&mut cluster, 2400, 25 * MILLI) {
+        assert!(call.result.is_ok(), "{call:?}");
+    }
+}
+
+#[test]
+fn one_late_task_of_a_quiet_server_limits_no_later_call() {
+    let mut cluster = waiting_tasks(|number| if number == u32::MAX { 1050 } else { 500 });
+    let client = cluster.handle(1);
+    let late = client.call("work", "", numbered(u32::MAX, 4), SECOND);
+    assert_eq!(
+        cluster.block_on(2 * SECOND, late),
+        Err(RequestError::TimedOut)
+    );
+    cluster.pass(500 * MILLI);
+    for call in offer_load(&mut cluster, 200, 20 * MILLI) {
+        assert!(call.result.is_ok(), "{call:?}");
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_call_with_a_long_timeout_leaves_the_others_protected() {
+    let mut cluster = pooled_tasks(4, 50 * MILLI, false);
+    let client = cluster.handle(1);
+    let patient = client.call("work", "", "", 60 * SECOND);
+    assert!(cluster.block_on(SECOND, patient).is_ok());
+    let ended = offer_load(&mut cluster, 6400, 50 * MILLI / 8);
+    let answered = ended.iter().filter(|it| it.result.is_ok()).count();
+    assert!(4 * answered >= ended.len(), "{answered} of {}", ended.len());
+}
+
+#[test]
+#[ignore = "long"]
 fn tasks_that_share_a_slow_database_answer_in_time_and_refuse_the_rest() {
     let mut cluster = settle(Simulation::of(2).start(|_| async {}));
     let served = Arc::new(Mutex::new(BTreeSet::new()));

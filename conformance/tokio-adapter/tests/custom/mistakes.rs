@@ -100,6 +100,20 @@ fn any_other_use_of_the_node_in_a_view_panics_and_leaves_it_running() {
 }
 
 #[test]
+fn a_view_may_answer_a_request() {
+    on_each_adapter(|peer, node, _| {
+        let mut server = node.serve("name").unwrap();
+        let id = node.id();
+        thread::scope(|scope| {
+            let answer = scope.spawn(|| peer.request(id, "name", "", TIMEOUT));
+            let request = block_on(server.next()).unwrap();
+            node.read(|view| request.reply(view.name().as_str()));
+            assert_eq!(answer.join().unwrap().unwrap(), "service");
+        });
+    });
+}
+
+#[test]
 fn events_take_messages_and_requests_only_once_they_are_read() {
     on_each_adapter(|peer, node, mut events| {
         let brief = Duration::from_millis(200);

@@ -150,8 +150,8 @@ impl Handle {
     ///
     /// # Panics
     /// If `view` uses this node other than through its argument, [`Handle::id`] and
-    /// [`Handle::name`]. The node keeps running. A receiver, watch or request that `view` drops ends
-    /// once it has returned.
+    /// [`Handle::name`]. The node keeps running. If `view` answers a [`Request`](crate::Request), or
+    /// drops a receiver or a watch, that takes effect once it has returned.
     pub fn read<R>(&self, view: impl FnOnce(&Node) -> R) -> R {
         self.owner.read(view)
     }

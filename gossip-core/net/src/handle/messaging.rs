@@ -107,8 +107,9 @@ impl Handle {
     /// that is still unread shortly before its deadline.
     ///
     /// If there are several receivers for a topic, each query goes to one of them. When the
-    /// last is dropped, unread and later queries go to [`Events`](crate::Events) again. Once that is
-    /// dropped, the node refuses topics that have neither a receiver nor a subscription.
+    /// last is dropped, unread and later queries go to [`Events`](crate::Events) again. Before that
+    /// is first read and once it is dropped, the node refuses topics that have neither a receiver nor
+    /// a subscription.
     ///
     /// # Errors
     /// The topic is not a valid key.
@@ -196,7 +197,8 @@ impl Handle {
     /// further messages of this topic only. If there are several receivers for a topic, each
     /// message goes to one of them. When the last is dropped, unread messages return to
     /// [`Events`](crate::Events), or to the topic's next receiver. At most 2,048 wait there, and the excess is
-    /// discarded. Once [`Events`](crate::Events) is dropped, the node refuses topics that have no receiver.
+    /// discarded. Before [`Events`](crate::Events) is first read and once it is dropped, the node refuses
+    /// topics that have no receiver.
     ///
     /// # Errors
     /// The topic is not a valid key.

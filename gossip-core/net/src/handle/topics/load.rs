@@ -4,7 +4,8 @@
 //! slower resource, the queue moves into the application, where nothing refuses a request before it
 //! expires. Once most handlers outlast the timeout, the server therefore takes only as many requests
 //! as they finish in five eighths of it, and leaves the others in the node. That limit rises slowly,
-//! or as fast as the handlers do. It ends once it is not reached, or no slow handler finishes.
+//! or as fast as the handlers do. It ends once it is not reached, or no slow handler finishes. It
+//! also ends with the lateness if it has not helped.
 //!
 //! Rates are those of a whole timeout, because handlers of equal duration finish in waves. A handler
 //! counts for two timeouts, so that those which are stuck do not keep the server closed.
@@ -27,20 +28,20 @@ const LIMIT_PER_RISE: usize = 128;
 const MIN_JUDGED_HANDLERS: usize = 32;
 /// It has room for a handler and for its call of the same topic.
 const MIN_HANDLER_LIMIT: usize = 2;
+/// One request changes the estimate of the timeout by at most one part in this many.
+const TAKEN_PER_ADJUSTMENT: u32 = 16;
 const MIN_LOAD_PERIOD: Duration = Duration::from_millis(1);
 
 /// What has happened in one period.
 #[derive(Clone, Copy, Debug, Default)]
 struct Period {
-    /// The most time that a request had left when it was taken.
-    timeout: Duration,
     /// The handlers that began in it, and are still running.
     running: usize,
     /// The handlers that finished in it.
     finished: usize,
     /// Those that took a period or more.
     slow: usize,
-    /// Those of them that took longer than the timeout.
+    /// Those of them that outlasted their deadline and the usual timeout.
     late: usize,
 }
 
@@ -48,6 +49,7 @@ struct Period {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Taken {
     at: Instant,
+    time_left: Duration,
     period: usize,
 }
 
@@ -59,23 +61,33 @@ pub(super) struct Load {
     periods: [Period; COUNTED_PERIODS],
     /// The number of the current one.
     period: usize,
-    period_end: Instant,
-    /// The longest recent one.
+    period_start: Instant,
+    /// The usual one: an estimate of the median time that requests have left when they are taken.
     timeout: Duration,
     limit: Option<usize>,
     /// When the limit was last set or reached. It ends a timeout later.
     limited_at: Instant,
+    /// The highest limit since most handlers became late, or zero if they are not.
+    peak: usize,
 }
 
 impl Load {
     pub(super) fn on_taken(&mut self, now: Instant, time_left: Duration) -> Taken {
         self.advance(now);
         let [current, ..] = &mut self.periods;
-        current.timeout = current.timeout.max(time_left);
         current.running = current.running.saturating_add(1);
-        self.timeout = self.timeout.max(time_left);
+        let step = if self.timeout.is_zero() {
+            time_left
+        } else {
+            part(self.timeout, TAKEN_PER_ADJUSTMENT)
+        };
+        self.timeout = time_left.clamp(
+            self.timeout.saturating_sub(step),
+            self.timeout.saturating_add(step),
+        );
         Taken {
             at: now,
+            time_left,
             period: self.period,
         }
     }
@@ -88,7 +100,7 @@ impl Load {
         if took >= length {
             current.slow = current.slow.saturating_add(1);
         }
-        if took >= self.timeout.max(length) {
+        if took >= self.timeout.max(taken.time_left).max(length) {
             current.late = current.late.saturating_add(1);
         }
         if let Some(began) = self.periods.get_mut(self.period.wrapping_sub(taken.period)) {
@@ -109,7 +121,7 @@ impl Load {
             return None;
         }
         self.limited_at = now;
-        Some(self.period_end)
+        Some(self.period_start + self.period_length())
     }
 
     fn period_length(&self) -> Duration {
@@ -117,26 +129,20 @@ impl Load {
     }
 
     fn advance(&mut self, now: Instant) {
-        if now < self.period_end {
+        let length = self.period_length();
+        let end = self.period_start + length;
+        if now < end {
             return;
         }
-        let length = self.period_length();
-        let [Period { timeout, .. }, ..] = self.periods;
         // Nothing has happened in the periods since the current one.
-        let idle = (now - self.period_end)
-            .as_nanos()
-            .checked_div(length.as_nanos());
+        let idle = (now - end).as_nanos().checked_div(length.as_nanos());
         let idle = idle.and_then(|it| usize::try_from(it).ok());
         for _ in 0..idle.unwrap_or(usize::MAX).min(COUNTED_PERIODS) {
             self.begin_period();
         }
         self.limit = self.next_limit(now);
-        // The handlers that are still running may have had longer timeouts than the latest ones.
-        if !timeout.is_zero() {
-            self.timeout = timeout.max(self.timeout.saturating_sub(length));
-        }
         self.begin_period();
-        self.period_end = now + self.period_length();
+        self.period_start = now;
     }
 
     fn begin_period(&mut self) {
@@ -165,14 +171,21 @@ impl Load {
         let backlog = |per_timeout: usize| {
             per_timeout.saturating_mul(MAX_BACKLOG_PERIODS * LIMIT_PER_RISE / PERIODS_PER_TIMEOUT)
         };
-        if self.are_most_late() {
-            self.limited_at = now;
+        let lowest = MIN_HANDLER_LIMIT * LIMIT_PER_RISE;
+        // Without a backlog, the finished handlers show the demand and not the capacity.
+        let mut overdue = self.periods.iter().skip(PERIODS_PER_TIMEOUT);
+        if self.are_most_late() && (self.limit.is_some() || overdue.any(|it| it.running > 0)) {
             let finished = self.last_timeout().map(|it| it.finished).sum();
-            return Some(backlog(finished).max(MIN_HANDLER_LIMIT * LIMIT_PER_RISE));
+            let limit = backlog(finished).max(lowest);
+            (self.limited_at, self.peak) = (now, self.peak.max(limit));
+            return Some(limit);
         }
+        let peak = std::mem::take(&mut self.peak);
         let slow = self.last_timeout().map(|it| it.slow).sum();
         let is_needed = slow > 0 && now - self.limited_at < self.timeout;
-        let limit = self.limit.filter(|_| is_needed)?;
+        // A shared resource keeps its rate under a limit. A falling one shows another cause.
+        let has_fallen = |limit: usize| limit < peak && limit <= lowest.max(peak / 2);
+        let limit = self.limit.filter(|it| is_needed && !has_fallen(*it))?;
         let risen = limit.saturating_add(limit / LIMIT_PER_RISE);
         Some(risen.max(backlog(slow)))
     }

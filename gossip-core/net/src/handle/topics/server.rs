@@ -205,32 +205,33 @@ impl Reply {
     }
 
     fn send(&self, answer: Vec<u8>) {
-        if !self.is_sent.swap(true, Relaxed) {
-            // The caller has given up, or learns of the failure. The handler can change neither.
-            let _ = self.host.send_reply(self.token, answer);
-            let mut handlers = self.handlers.lock();
-            handlers.0.on_finished(self.host.now(), self.taken);
-            let server = handlers.1.take();
-            drop(handlers);
-            if let Some(server) = server {
-                server.wake();
-            }
+        if self.is_sent.swap(true, Relaxed) {
+            return;
+        }
+        if self.host.is_locked_by_this_thread() {
+            let (host, handlers) = (self.host.clone(), Arc::clone(&self.handlers));
+            let Self { taken, token, .. } = *self;
+            return threads::defer(move || Self::new(host, handlers, taken, token).send(answer));
+        }
+        // The caller has given up, or learns of the failure. The handler can change neither.
+        let _ = self.host.send_reply(self.token, answer);
+        let mut handlers = self.handlers.lock();
+        handlers.0.on_finished(self.host.now(), self.taken);
+        let server = handlers.1.take();
+        drop(handlers);
+        if let Some(server) = server {
+            server.wake();
         }
     }
 }
 
 impl Drop for Reply {
     fn drop(&mut self) {
-        if *self.is_sent.get_mut() {
-            return;
+        if !*self.is_sent.get_mut() {
+            self.send(encode_error(
+                "the handler dropped the request without an answer",
+            ));
         }
-        if !self.host.is_locked_by_this_thread() {
-            let reason = "the handler dropped the request without an answer";
-            return self.send(encode_error(reason));
-        }
-        let (host, handlers) = (self.host.clone(), Arc::clone(&self.handlers));
-        let Self { taken, token, .. } = *self;
-        threads::defer(move || drop(Self::new(host, handlers, taken, token)));
     }
 }
 
