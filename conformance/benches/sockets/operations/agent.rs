@@ -85,7 +85,7 @@ impl Connection {
         Ok(length)
     }
 
-    fn post(&mut self, path: &str, body: &Value) -> Outcome<()> {
+    pub(crate) fn post(&mut self, path: &str, body: &Value) -> Outcome<()> {
         self.request("POST", path, body.to_string().as_bytes())
             .map(drop)
     }
@@ -99,7 +99,7 @@ fn encoded(text: &str) -> PercentEncode<'_> {
     utf8_percent_encode(text, NON_ALPHANUMERIC)
 }
 
-/// An agent without peers or a store.
+/// An agent without peers.
 pub(crate) struct Agent {
     pub(crate) http: Connection,
     is_cli: bool,
@@ -110,6 +110,10 @@ pub(crate) struct Agent {
 
 impl Agent {
     pub(crate) fn start(case: &Case<'_>) -> Outcome<Self> {
+        Self::with_flags(case, &[])
+    }
+
+    pub(crate) fn with_flags(case: &Case<'_>, flags: &[&str]) -> Outcome<Self> {
         let program = case.setup.agent.clone();
         if !program.is_file() {
             return Err(format!("{} is missing; see `--agent`", program.display()).into());
@@ -117,6 +121,7 @@ impl Agent {
         let Launched { process, socket } =
             Launcher::new(&program, "agent", Network::Loopback, Log::Discarded)?
                 .config(&format!("[protocol]\nmax_map = {MAX_MAP}\n"))?
+                .flags(flags)
                 .start()?;
         wait_until("the agent listens", || {
             Ok(UnixStream::connect(&socket).is_ok())
@@ -132,14 +137,20 @@ impl Agent {
         Ok(agent)
     }
 
-    fn run(&self, arguments: &[&str]) -> Outcome<String> {
+    pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.program);
-        output(
-            command
-                .env_clear()
-                .env("GOSSIP_SOCKET", &self.socket)
-                .args(arguments),
-        )
+        command.env_clear().env("GOSSIP_SOCKET", &self.socket);
+        command.args(arguments);
+        command
+    }
+
+    pub(crate) fn run(&self, arguments: &[&str]) -> Outcome<String> {
+        output(&mut self.command(arguments))
+    }
+
+    /// A further connection, for another thread.
+    pub(crate) fn connect(&self) -> Outcome<Connection> {
+        Connection::open(&self.socket)
     }
 
     /// Opens a stream, which lasts as long as the result.

@@ -9,6 +9,7 @@
 mod agent;
 mod api;
 mod case;
+mod copies;
 mod embedded;
 mod map;
 mod members;

@@ -102,6 +102,10 @@ pub(crate) fn call(case: &Case<'_>) -> Outcome<Figure> {
     })
 }
 
+pub(crate) fn small_call(case: &Case<'_>) -> Outcome<Figure> {
+    call(&Case::new(case.setup, case.interface, 1000))
+}
+
 pub(crate) fn call_json(case: &Case<'_>) -> Outcome<Figure> {
     let (client, server) = pair(case, Wire::Plaintext)?;
     consume(case, server.serve_json::<String>(TOPIC)?, |request| {

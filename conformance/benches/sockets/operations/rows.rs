@@ -11,7 +11,7 @@ use crate::api::Write;
 use crate::case::Interface::{Async, Blocking, Cli, Http, Node};
 use crate::case::{Case, Figure, Interface};
 use crate::messages::Wire::{Encrypted, Plaintext};
-use crate::{map, members, messages, watches};
+use crate::{copies, map, members, messages, watches};
 
 type Workload = fn(&Case<'_>) -> Outcome<Figure>;
 
@@ -116,6 +116,10 @@ pub(crate) const ROWS: &[Row] = &[
     row("Delete a prefix, per key", KEYS, &[Async, Blocking, Http, Cli], Map, map::delete_prefix),
     row("Import, per key", KEYS, AGENT, MapWith(map::fill), map::import),
     row("Export, per key", KEYS, AGENT, MapWith(map::list), map::export),
+    row("Export under writes, per key", KEYS, AGENT, Other("no writes", map::export),
+        copies::export_under_writes),
+    row("Put, seen by `mirror`, per key", KEYS, &[Cli], Other("export", map::export), copies::mirror),
+    row("`store dump`, per key", KEYS, &[Cli], Other("export", map::export), copies::dump),
     row("Export of binary values, per kB", (1000, "kB each"), AGENT,
         Other("text", |case| map::export_values(case, case.shape.text(case.size * 1000).as_bytes())),
         |case| map::export_values(case, &case.shape.bytes(case.size * 1000))),
@@ -173,6 +177,7 @@ pub(crate) const ROWS: &[Row] = &[
     row("`request`", PAYLOAD, HANDLES, UDP, |case| messages::request(case, Plaintext)),
     row("`request`, encrypted", PAYLOAD, HANDLES, UDP, |case| messages::request(case, Encrypted)),
     row("`serve` and `call`", PAYLOAD, HANDLES, UDP, messages::call),
+    row("Large `call`", (1_000_000, "bytes"), HANDLES, Other("1 kB", messages::small_call), messages::call),
     row("`serve_json` and `call_json`", PAYLOAD, HANDLES, UDP, messages::call_json),
     row("`send_acked` beside unrelated topics", (10_000, "topics"), HANDLES, UDP,
         messages::send_acked),
