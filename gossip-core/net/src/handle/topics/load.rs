@@ -5,7 +5,7 @@
 //! expires. Once most handlers outlast the timeout, the server therefore takes only as many requests
 //! as they finish in five eighths of it, and leaves the others in the node. That limit rises slowly,
 //! or as fast as the handlers do. It ends once it is not reached, or no slow handler finishes. It
-//! also ends with the lateness if it has not helped.
+//! returns to the earlier demand once the lateness ends, if it has not helped.
 //!
 //! Rates are those of a whole timeout, because handlers of equal duration finish in waves. A handler
 //! counts for two timeouts, so that those which are stuck do not keep the server closed.
@@ -28,20 +28,22 @@ const LIMIT_PER_RISE: usize = 128;
 const MIN_JUDGED_HANDLERS: usize = 32;
 /// It has room for a handler and for its call of the same topic.
 const MIN_HANDLER_LIMIT: usize = 2;
-/// One request changes the estimate of the timeout by at most one part in this many.
-const TAKEN_PER_ADJUSTMENT: u32 = 16;
+/// Fewer handlers than this are no backlog.
+const MIN_BACKLOG_HANDLERS: usize = 8;
 const MIN_LOAD_PERIOD: Duration = Duration::from_millis(1);
 
 /// What has happened in one period.
 #[derive(Clone, Copy, Debug, Default)]
 struct Period {
+    /// The most time that was left to a request whose handler turned out to be slow.
+    timeout: Duration,
     /// The handlers that began in it, and are still running.
     running: usize,
     /// The handlers that finished in it.
     finished: usize,
     /// Those that took a period or more.
     slow: usize,
-    /// Those of them that outlasted their deadline and the usual timeout.
+    /// Those of them that took longer than the timeout.
     late: usize,
 }
 
@@ -62,7 +64,7 @@ pub(super) struct Load {
     /// The number of the current one.
     period: usize,
     period_start: Instant,
-    /// The usual one: an estimate of the median time that requests have left when they are taken.
+    /// The longest recent one of a slow handler. A quick one says nothing about the others.
     timeout: Duration,
     limit: Option<usize>,
     /// When the limit was last set or reached. It ends a timeout later.
@@ -76,15 +78,6 @@ impl Load {
         self.advance(now);
         let [current, ..] = &mut self.periods;
         current.running = current.running.saturating_add(1);
-        let step = if self.timeout.is_zero() {
-            time_left
-        } else {
-            part(self.timeout, TAKEN_PER_ADJUSTMENT)
-        };
-        self.timeout = time_left.clamp(
-            self.timeout.saturating_sub(step),
-            self.timeout.saturating_add(step),
-        );
         Taken {
             at: now,
             time_left,
@@ -99,8 +92,10 @@ impl Load {
         current.finished = current.finished.saturating_add(1);
         if took >= length {
             current.slow = current.slow.saturating_add(1);
+            current.timeout = current.timeout.max(taken.time_left);
+            self.timeout = self.timeout.max(taken.time_left);
         }
-        if took >= self.timeout.max(taken.time_left).max(length) {
+        if took >= self.timeout.max(length) {
             current.late = current.late.saturating_add(1);
         }
         if let Some(began) = self.periods.get_mut(self.period.wrapping_sub(taken.period)) {
@@ -108,10 +103,13 @@ impl Load {
         }
     }
 
+    fn running(&self) -> usize {
+        self.periods.iter().map(|it| it.running).sum()
+    }
+
     pub(super) fn is_below_limit(&self) -> bool {
-        let running = || self.periods.iter().map(|it| it.running).sum::<usize>();
         self.limit
-            .is_none_or(|limit| running() < limit / LIMIT_PER_RISE)
+            .is_none_or(|limit| self.running() < limit / LIMIT_PER_RISE)
     }
 
     /// If the server must take no request, the time to ask again unless a handler finishes first.
@@ -134,6 +132,7 @@ impl Load {
         if now < end {
             return;
         }
+        let [Period { timeout, .. }, ..] = self.periods;
         // Nothing has happened in the periods since the current one.
         let idle = (now - end).as_nanos().checked_div(length.as_nanos());
         let idle = idle.and_then(|it| usize::try_from(it).ok());
@@ -141,6 +140,8 @@ impl Load {
             self.begin_period();
         }
         self.limit = self.next_limit(now);
+        // The handlers that are still running may have had longer timeouts than the latest ones.
+        self.timeout = timeout.max(self.timeout.saturating_sub(length));
         self.begin_period();
         self.period_start = now;
     }
@@ -167,14 +168,18 @@ impl Load {
         late > finished / 2
     }
 
+    /// Without a backlog, the finished handlers show the demand and not the capacity.
+    fn has_backlog(&self) -> bool {
+        let mut overdue = self.periods.iter().skip(PERIODS_PER_TIMEOUT);
+        overdue.any(|it| it.running > 0) && self.running() >= MIN_BACKLOG_HANDLERS
+    }
+
     fn next_limit(&mut self, now: Instant) -> Option<usize> {
         let backlog = |per_timeout: usize| {
             per_timeout.saturating_mul(MAX_BACKLOG_PERIODS * LIMIT_PER_RISE / PERIODS_PER_TIMEOUT)
         };
         let lowest = MIN_HANDLER_LIMIT * LIMIT_PER_RISE;
-        // Without a backlog, the finished handlers show the demand and not the capacity.
-        let mut overdue = self.periods.iter().skip(PERIODS_PER_TIMEOUT);
-        if self.are_most_late() && (self.limit.is_some() || overdue.any(|it| it.running > 0)) {
+        if self.are_most_late() && (self.limit.is_some() || self.has_backlog()) {
             let finished = self.last_timeout().map(|it| it.finished).sum();
             let limit = backlog(finished).max(lowest);
             (self.limited_at, self.peak) = (now, self.peak.max(limit));
@@ -183,9 +188,11 @@ impl Load {
         let peak = std::mem::take(&mut self.peak);
         let slow = self.last_timeout().map(|it| it.slow).sum();
         let is_needed = slow > 0 && now - self.limited_at < self.timeout;
+        let mut limit = self.limit.filter(|_| is_needed)?;
         // A shared resource keeps its rate under a limit. A falling one shows another cause.
-        let has_fallen = |limit: usize| limit < peak && limit <= lowest.max(peak / 2);
-        let limit = self.limit.filter(|it| is_needed && !has_fallen(*it))?;
+        if limit < peak && limit <= lowest.max(peak / 2) {
+            limit = peak.saturating_mul(PERIODS_PER_TIMEOUT) / MAX_BACKLOG_PERIODS;
+        }
         let risen = limit.saturating_add(limit / LIMIT_PER_RISE);
         Some(risen.max(backlog(slow)))
     }
