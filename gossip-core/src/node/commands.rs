@@ -40,7 +40,10 @@ impl Node {
             (Standing::Leaving, Command::Answer { .. }) => {}
             // The names of its seeds may resolve only now, and it has to hand its data to them.
             (Standing::Leaving, Command::SetSeeds { .. })
-                if self.local.departure().is_some_and(|it| !it.knows_cluster) => {}
+                if self
+                    .local
+                    .departure()
+                    .is_some_and(|it| !it.knows_cluster || it.awaits_seeds(&self.env)) => {}
             _ if self.local.accepts_commands() => {}
             _ => return Err(CommandError::Left),
         }

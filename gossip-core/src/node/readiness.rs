@@ -158,6 +158,7 @@ impl Node {
 
     /// Advances the initial sync and what depends on it, at the end of an input.
     pub(super) fn review_readiness(&mut self) {
+        self.local.review_departure(&self.env);
         self.review_learned();
         #[cfg(feature = "map")]
         if !self.emulates_no_map() {

@@ -147,7 +147,9 @@ impl Node {
         node.effects.hlc.resume(stored.stamp);
         // The stamp may have the lead of a peer's clock, by which no value must expire.
         #[cfg(feature = "map")]
-        node.shared_map.map_mut().tick(wall);
+        if !known.is_empty() {
+            node.shared_map.map_mut().tick(wall);
+        }
         #[cfg(feature = "map")]
         node.shared_map
             .restore(replica, stored.peak.restore(stored.addresses.len()))?;

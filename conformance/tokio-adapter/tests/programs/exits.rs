@@ -272,3 +272,18 @@ async fn a_node_that_is_dropped_before_it_has_joined_waits_for_a_slow_seed() {
         assert_eq!(member.map().get("job").is_some(), !is_broadcast, "{how}");
     }
 }
+
+#[test]
+fn a_node_that_is_dropped_waits_for_the_lookup_of_a_late_seed() {
+    let cluster = format!("lookup-{}", process::id());
+    let (member, _) = gossip_mio::spawn(config("member", &cluster)).unwrap();
+    let seed = format!("localhost:{}", member.local_addr().port());
+    for number in 0..8 {
+        let name = format!("job-{number}");
+        let (node, _) = gossip_mio::spawn(config(&name, &cluster)).unwrap();
+        node.set_seeds(std::slice::from_ref(&seed)).unwrap();
+        node.map().put(&name, "done").unwrap();
+        drop(node);
+        assert!(member.map().get(&name).is_some(), "{name}");
+    }
+}

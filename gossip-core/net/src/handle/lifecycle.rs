@@ -4,6 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use gossip_core::hosting::HostedLifecycle;
 use gossip_core::{Command, CommandError, HandOver, Name, Node, NodeId, Readiness};
 
 use super::Handle;
@@ -64,6 +65,10 @@ impl Handle {
         state.network.set_seeds(seeds)?;
         state.has_late_seeds = true;
         state.poll_seeds();
+        if state.network.has_pending_seeds() {
+            let now = state.now();
+            state.node.on_seed_lookup(now);
+        }
         state.request_turn();
         Ok(())
     }

@@ -37,6 +37,9 @@ pub trait HostedLifecycle {
     /// once it has synced with a member, or was declared synced.
     fn lone_readiness(&self) -> Option<Readiness>;
 
+    /// Announces a seed list whose names are still being looked up, so that a leave waits for it.
+    fn on_seed_lookup(&mut self, now: Instant);
+
     /// Whether an exchange has shown that this node knows all members that a peer knows.
     fn has_peer_table(&self) -> bool;
 
@@ -78,6 +81,11 @@ impl HostedLifecycle for Node {
 
     fn set_segmentation_offload(&mut self, is_available: bool) {
         self.has_segmentation_offload = is_available;
+    }
+
+    fn on_seed_lookup(&mut self, now: Instant) {
+        self.set_time(now);
+        self.local.on_seed_lookup(&self.env);
     }
 
     fn lone_readiness(&self) -> Option<Readiness> {

@@ -61,10 +61,12 @@ pub(crate) struct Holding<'a> {
 pub(crate) struct Departure {
     pub(crate) stage: LeaveStage,
     pub(crate) began: Instant,
-    /// Whether the node had joined its cluster, or had started one and awaited no seed.
+    /// Whether the node had joined its cluster, or was entitled to start one.
     pub(crate) knows_cluster: bool,
     /// Until when a node that was still joining waits for its seeds.
     pub(super) joins_until: Instant,
+    /// Until when even a node that has started a cluster waits for them, if it has new data.
+    pub(super) expects_seeds_until: Option<Instant>,
     /// Whether an answer was still unsent when the node declared `Leaving`.
     pub(crate) has_unsent_answers: bool,
     /// Whether the application had work at the previous step.
@@ -78,10 +80,10 @@ impl Departure {
         env.now - self.began < part(env.config.leave_timeout, 2)
     }
 
-    /// Whether the leave has interrupted a join that has not timed out.
-    #[cfg(feature = "unstable-hosting")]
+    /// Whether the node has not found its cluster, and its seeds may still answer.
     pub(crate) fn awaits_seeds(&self, env: &Env) -> bool {
-        !self.knows_cluster && env.now < self.joins_until
+        (!self.knows_cluster && env.now < self.joins_until)
+            || self.expects_seeds_until.is_some_and(|at| env.now < at)
     }
 
     /// Decides whether draining goes on (rule N5c). It outlasts the work by one step, in which the
@@ -120,8 +122,10 @@ impl Departure {
             has_staying: able().any(Record::is_staying),
             has_arriving: arrivals.is_pending(env, members),
             seeks_cluster: others().next().is_none()
-                && !self.knows_cluster
-                && (holding.is_new || env.now < self.joins_until),
+                && match holding.is_new {
+                    true => !self.knows_cluster || self.awaits_seeds(env),
+                    false => !self.knows_cluster && env.now < self.joins_until,
+                },
             may_lack_members: env.now - self.began < env.config.interval
                 && others().any(leaves_too),
             loss,

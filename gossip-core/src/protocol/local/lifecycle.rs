@@ -345,18 +345,27 @@ impl Local {
         debug_assert!(matches!(self.standing, Standing::Joining | Standing::Up));
         self.standing = Standing::Leaving;
         log!(debug, effects.logger, "join", "leaving");
-        let seeks_until = self.seeks_cluster_until(env);
-        let joins_until = effects.timers.get(Timer::Announce).max(seeks_until);
         self.departure = Some(Departure {
             stage: LeaveStage::Draining,
             began: env.now,
-            knows_cluster: seeks_until.is_none(),
-            joins_until: joins_until.unwrap_or(env.now),
+            knows_cluster: self.knows_cluster(env),
+            joins_until: effects.timers.get(Timer::Announce).unwrap_or(env.now),
+            expects_seeds_until: self.expects_seeds_until(env),
             has_unsent_answers: false,
             had_work: false,
         });
         effects.timers.set(Timer::Announce, None);
         schedule_leave_step(env, effects);
+    }
+
+    /// Follows the seeds during a leave. A name may turn out to be this node's own.
+    pub(crate) fn review_departure(&mut self, env: &Env) {
+        if let Some(departure) = self.departure {
+            self.departure = Some(Departure {
+                expects_seeds_until: self.expects_seeds_until(env),
+                ..departure
+            });
+        }
     }
 
     /// Declares `Leaving`. The caller pushes the latest entry.

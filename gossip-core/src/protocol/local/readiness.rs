@@ -99,6 +99,8 @@ pub(super) struct Tracker {
     has_names: bool,
     /// Whether one of those has no address.
     has_unresolved_name: bool,
+    /// Whether a new seed list waits for its first lookups.
+    is_looking_up: bool,
     /// The seed addresses that lead back to this node, although it advertises another one.
     aliases: Vec<SocketAddr>,
     /// When the seeds that were set last have had time to answer.
@@ -123,13 +125,17 @@ impl Tracker {
         }
     }
 
-    /// Whether the node may be ready without a peer: it has `bootstrap`, or no seed but itself.
-    fn may_start_cluster(&self, env: &Env) -> bool {
+    /// Whether the node has or expects a seed other than itself.
+    fn has_other_seeds(&self, env: &Env) -> bool {
         let config = &env.config;
         let expects_seeds =
             self.has_unresolved_name || (config.seeds.is_empty() && config.seeds_to_come);
-        let has_other_seed = config.seeds.iter().any(|seed| !self.is_own(env, *seed));
-        config.bootstrap || !(expects_seeds || has_other_seed)
+        expects_seeds || config.seeds.iter().any(|seed| !self.is_own(env, *seed))
+    }
+
+    /// Whether the node may be ready without a peer.
+    fn may_start_cluster(&self, env: &Env) -> bool {
+        env.config.bootstrap || !self.has_other_seeds(env)
     }
 }
 
@@ -184,6 +190,7 @@ impl Local {
     }
 
     /// The readiness that a lone node would have if it had started with its current seeds.
+    #[cfg(feature = "unstable-hosting")]
     pub(crate) fn lone_readiness(&self, env: &Env) -> Readiness {
         let (tracker, seeds) = (&self.readiness, &env.config.seeds);
         let expects_answer =
@@ -202,11 +209,19 @@ impl Local {
         self.readiness.answer_deadline = Some(env.in_intervals(JOIN_IDLE_INTERVALS));
     }
 
-    /// Until when the seeds may still answer, if this node has not found their cluster. A node with
+    /// Records that the names of new seeds are being looked up.
+    #[cfg(feature = "unstable-hosting")]
+    pub(crate) fn on_seed_lookup(&mut self, env: &Env) {
+        self.readiness.is_looking_up = true;
+        self.on_seeds_changed(env);
+    }
+
+    /// Until when a seed may still answer, if this node has not found its cluster. A node with
     /// `bootstrap` or with late seeds is ready before that.
-    pub(super) fn seeks_cluster_until(&self, env: &Env) -> Option<Instant> {
-        let is_settled = self.has_peer_table() || self.lone_readiness(env).is_ready();
-        self.readiness.answer_deadline.filter(|_| !is_settled)
+    pub(super) fn expects_seeds_until(&self, env: &Env) -> Option<Instant> {
+        let tracker = &self.readiness;
+        let has_seeds = tracker.is_looking_up || tracker.has_other_seeds(env);
+        (tracker.answer_deadline).filter(|_| has_seeds && !tracker.has_peer_table)
     }
 
     /// Latches readiness, so that the failure of other members does not take this node out of
@@ -250,6 +265,7 @@ impl Local {
 
     /// Records the names of a seed list. Returns whether it withdraws all names of the last one.
     pub(crate) fn on_seed_list(&mut self, list: &SeedList) -> bool {
+        self.readiness.is_looking_up = false;
         let had_names = self.readiness.has_names;
         self.readiness.has_names = !list.names().is_empty();
         self.readiness.has_unresolved_name = !list.is_resolved();

@@ -98,3 +98,22 @@ fn a_leave_finishes_after_the_last_owner_is_dropped() {
     assert_eq!(host.read(Node::standing), Standing::Left);
     assert!(driver.is_running(), "the last datagrams are still sent");
 }
+
+#[test]
+fn a_node_with_bootstrap_waits_for_a_silent_seed_only_as_long_as_a_join() {
+    let mut config = Config::new("a", "10.0.0.1:7946".parse().unwrap());
+    config.node.seeds = vec!["10.0.0.2:7946".parse().unwrap()];
+    config.node.bootstrap = true;
+    let (clock, network) = (Arc::new(CLOCK), Box::new(NoNames));
+    let (host, _, mut driver) = start(&config, config.bind, [1; 32], clock, network, None).unwrap();
+    let began = ELAPSED.get();
+    host.command(put()).unwrap();
+    host.command(Command::Leave).unwrap();
+    while host.read(Node::hand_over).is_none() {
+        if let Next::Wait(timeout) = turn(&mut driver) {
+            ELAPSED.set(ELAPSED.get() + timeout.unwrap());
+        }
+    }
+    assert_eq!(host.read(Node::hand_over), Some(HandOver::NoPeer));
+    assert_eq!((ELAPSED.get().saturating_sub(began)).as_secs(), 3);
+}

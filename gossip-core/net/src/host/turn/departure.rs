@@ -150,9 +150,13 @@ impl Drop for Takeover {
             pump.transport.detach_from_reactor();
             return depart(vec![Departure::new(pump, LastTurns::AwaitConfirmation)]);
         }
+        let last_turn = self.host.lock().last_turn;
         // No handle remains to receive the outcome.
         let _ = block_on(DROP_TIMEOUT, self.host.ended());
-        self.host.lock().has_awaited_leave = true;
+        let mut state = self.host.lock();
+        // This thread may be the one that runs the event loop.
+        state.has_awaited_leave = state.last_turn > last_turn;
+        drop(state);
         let is_closing = slot.is_none_or(|slot| slot.lock().is_none());
         if is_closing {
             // Another thread has taken the pump, and saves the store however slow the disk is.
