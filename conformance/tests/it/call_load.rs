@@ -326,6 +326,34 @@ fn tasks_that_share_a_pool_use_most_of_it_under_twice_its_load() {
 }
 
 #[test]
+#[ignore = "long"]
+fn tasks_that_stop_at_their_deadline_are_limited_too() {
+    let mut cluster = settle(Simulation::of(2).start(|_| async {}));
+    let node = cluster.handle(0);
+    cluster.spawn(0, async move {
+        let mut server = node.serve("work").unwrap();
+        let mut free_at = node.now();
+        while let Some(request) = server.next().await {
+            // A task that stops gives up its place, or the rest of its turn.
+            let end = free_at.max(node.now()) + 25 * MILLI;
+            free_at = end.min(request.deadline).max(free_at);
+            let node = node.clone();
+            Spawner::current().spawn(async move {
+                node.sleep(end.min(request.deadline) - node.now())
+                    .await
+                    .unwrap();
+                if end < request.deadline {
+                    request.reply("done");
+                }
+            });
+        }
+    });
+    let ended = offer_load(&mut cluster, 3200, 25 * MILLI / 2);
+    let answered = ended.iter().filter(|it| it.result.is_ok()).count();
+    assert!(3 * answered >= ended.len(), "{answered} of {}", ended.len());
+}
+
+#[test]
 fn a_topic_that_is_not_read_delays_no_other() {
     let mut cluster = nested(2);
     let server = cluster.handle(0);

@@ -30,6 +30,8 @@ const MIN_JUDGED_HANDLERS: usize = 32;
 const MIN_HANDLER_LIMIT: usize = 2;
 /// Fewer handlers than this are no backlog.
 const MIN_BACKLOG_HANDLERS: usize = 8;
+/// A limit that begins within this many timeouts of the last one continues it.
+const REMEMBERED_TIMEOUTS: u32 = 4;
 const MIN_LOAD_PERIOD: Duration = Duration::from_millis(1);
 
 /// What has happened in one period.
@@ -43,7 +45,7 @@ struct Period {
     finished: usize,
     /// Those that took a period or more.
     slow: usize,
-    /// Those of them that took longer than the timeout.
+    /// Those of them that reached their deadline, and took about a timeout or more.
     late: usize,
 }
 
@@ -69,8 +71,10 @@ pub(super) struct Load {
     limit: Option<usize>,
     /// When the limit was last set or reached. It ends a timeout later.
     limited_at: Instant,
-    /// The highest limit since most handlers became late, or zero if they are not.
+    /// The highest limit that lateness has set, since the limit began or was last lifted.
     peak: usize,
+    /// The number of requests in the timeout before the limit began.
+    demand: usize,
 }
 
 impl Load {
@@ -95,7 +99,9 @@ impl Load {
             current.timeout = current.timeout.max(taken.time_left);
             self.timeout = self.timeout.max(taken.time_left);
         }
-        if took >= self.timeout.max(length) {
+        // A handler may stop at its deadline, which is a little less than a timeout away.
+        let allowed = self.timeout.saturating_sub(length).max(taken.time_left);
+        if took >= allowed.max(length) {
             current.late = current.late.saturating_add(1);
         }
         if let Some(began) = self.periods.get_mut(self.period.wrapping_sub(taken.period)) {
@@ -103,13 +109,14 @@ impl Load {
         }
     }
 
-    fn running(&self) -> usize {
-        self.periods.iter().map(|it| it.running).sum()
+    /// The number of handlers that began at least this many periods ago.
+    fn running_for(&self, periods: usize) -> usize {
+        self.periods.iter().skip(periods).map(|it| it.running).sum()
     }
 
     pub(super) fn is_below_limit(&self) -> bool {
         self.limit
-            .is_none_or(|limit| self.running() < limit / LIMIT_PER_RISE)
+            .is_none_or(|limit| self.running_for(0) < limit / LIMIT_PER_RISE)
     }
 
     /// If the server must take no request, the time to ask again unless a handler finishes first.
@@ -170,8 +177,17 @@ impl Load {
 
     /// Without a backlog, the finished handlers show the demand and not the capacity.
     fn has_backlog(&self) -> bool {
-        let mut overdue = self.periods.iter().skip(PERIODS_PER_TIMEOUT);
-        overdue.any(|it| it.running > 0) && self.running() >= MIN_BACKLOG_HANDLERS
+        self.running_for(PERIODS_PER_TIMEOUT - 1) > 0
+            && self.running_for(PERIODS_PER_TIMEOUT / 2) >= MIN_BACKLOG_HANDLERS
+    }
+
+    /// Records the demand. A limit that has ended only a moment ago may have lowered it.
+    fn begin_limit(&mut self, now: Instant) {
+        if now - self.limited_at >= self.timeout.saturating_mul(REMEMBERED_TIMEOUTS) {
+            (self.peak, self.demand) = (0, 0);
+        }
+        let running = self.last_timeout().map(|it| it.running).sum();
+        self.demand = self.demand.max(running);
     }
 
     fn next_limit(&mut self, now: Instant) -> Option<usize> {
@@ -180,18 +196,21 @@ impl Load {
         };
         let lowest = MIN_HANDLER_LIMIT * LIMIT_PER_RISE;
         if self.are_most_late() && (self.limit.is_some() || self.has_backlog()) {
+            if self.limit.is_none() {
+                self.begin_limit(now);
+            }
             let finished = self.last_timeout().map(|it| it.finished).sum();
             let limit = backlog(finished).max(lowest);
             (self.limited_at, self.peak) = (now, self.peak.max(limit));
             return Some(limit);
         }
-        let peak = std::mem::take(&mut self.peak);
         let slow = self.last_timeout().map(|it| it.slow).sum();
         let is_needed = slow > 0 && now - self.limited_at < self.timeout;
         let mut limit = self.limit.filter(|_| is_needed)?;
         // A shared resource keeps its rate under a limit. A falling one shows another cause.
-        if limit < peak && limit <= lowest.max(peak / 2) {
-            limit = peak.saturating_mul(PERIODS_PER_TIMEOUT) / MAX_BACKLOG_PERIODS;
+        if limit < self.peak && limit <= lowest.max(self.peak / 2) {
+            limit = limit.max(self.demand.saturating_mul(LIMIT_PER_RISE));
+            self.peak = 0;
         }
         let risen = limit.saturating_add(limit / LIMIT_PER_RISE);
         Some(risen.max(backlog(slow)))
