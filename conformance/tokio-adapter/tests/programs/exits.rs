@@ -2,6 +2,7 @@
 //!
 //! Each test runs itself again as the program, beside a member that stays.
 
+use std::net::UdpSocket;
 use std::process::{self, Command};
 use std::sync::mpsc;
 use std::time::Duration;
@@ -285,5 +286,20 @@ fn a_node_that_is_dropped_waits_for_the_lookup_of_a_late_seed() {
         node.map().put(&name, "done").unwrap();
         drop(node);
         assert!(member.map().get(&name).is_some(), "{name}");
+    }
+}
+
+#[test]
+fn a_leave_fails_for_a_silent_late_seed_but_not_for_the_own_name() {
+    let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
+    for is_own in [false, true] {
+        let mut config = config("job", &format!("late-{}", process::id()));
+        config.node.leave_timeout = Duration::from_secs(if is_own { 30 } else { 1 });
+        let (node, _) = gossip_mio::spawn(config).unwrap();
+        node.wait_ready(TIMEOUT).unwrap();
+        let port = [silent.local_addr().unwrap(), node.local_addr()][usize::from(is_own)].port();
+        node.set_seeds(&[format!("localhost:{port}")]).unwrap();
+        node.map().put("job", "done").unwrap();
+        assert_eq!(node.leave_and_wait().is_ok(), is_own);
     }
 }

@@ -65,10 +65,8 @@ impl Handle {
         state.network.set_seeds(seeds)?;
         state.has_late_seeds = true;
         state.poll_seeds();
-        if state.network.has_pending_seeds() {
-            let now = state.now();
-            state.node.on_seed_lookup(now);
-        }
+        let (now, is_looking_up) = (state.now(), state.network.has_pending_seeds());
+        state.node.on_late_seeds(now, is_looking_up);
         state.request_turn();
         Ok(())
     }

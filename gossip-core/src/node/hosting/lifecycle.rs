@@ -37,8 +37,9 @@ pub trait HostedLifecycle {
     /// once it has synced with a member, or was declared synced.
     fn lone_readiness(&self) -> Option<Readiness>;
 
-    /// Announces a seed list whose names are still being looked up, so that a leave waits for it.
-    fn on_seed_lookup(&mut self, now: Instant);
+    /// Records that the application has set seeds, so that a leave waits for them. Their names may
+    /// still be looked up.
+    fn on_late_seeds(&mut self, now: Instant, is_looking_up: bool);
 
     /// Whether an exchange has shown that this node knows all members that a peer knows.
     fn has_peer_table(&self) -> bool;
@@ -83,9 +84,9 @@ impl HostedLifecycle for Node {
         self.has_segmentation_offload = is_available;
     }
 
-    fn on_seed_lookup(&mut self, now: Instant) {
+    fn on_late_seeds(&mut self, now: Instant, is_looking_up: bool) {
         self.set_time(now);
-        self.local.on_seed_lookup(&self.env);
+        self.local.on_late_seeds(&self.env, is_looking_up);
     }
 
     fn lone_readiness(&self) -> Option<Readiness> {

@@ -82,8 +82,11 @@ impl Departure {
 
     /// Whether the node has not found its cluster, and its seeds may still answer.
     pub(crate) fn awaits_seeds(&self, env: &Env) -> bool {
+        let limit = self.began + env.config.leave_timeout;
         (!self.knows_cluster && env.now < self.joins_until)
-            || self.expects_seeds_until.is_some_and(|at| env.now < at)
+            || self
+                .expects_seeds_until
+                .is_some_and(|at| env.now < at.min(limit))
     }
 
     /// Decides whether draining goes on (rule N5c). It outlasts the work by one step, in which the

@@ -348,7 +348,7 @@ impl Local {
         self.departure = Some(Departure {
             stage: LeaveStage::Draining,
             began: env.now,
-            knows_cluster: self.knows_cluster(env),
+            knows_cluster: self.has_found_cluster(env),
             joins_until: effects.timers.get(Timer::Announce).unwrap_or(env.now),
             expects_seeds_until: self.expects_seeds_until(env),
             has_unsent_answers: false,
@@ -362,6 +362,7 @@ impl Local {
     pub(crate) fn review_departure(&mut self, env: &Env) {
         if let Some(departure) = self.departure {
             self.departure = Some(Departure {
+                knows_cluster: departure.knows_cluster || self.needs_no_seed(env),
                 expects_seeds_until: self.expects_seeds_until(env),
                 ..departure
             });

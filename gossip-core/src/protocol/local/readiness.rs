@@ -99,6 +99,8 @@ pub(super) struct Tracker {
     has_names: bool,
     /// Whether one of those has no address.
     has_unresolved_name: bool,
+    /// Whether the application has set seeds after the start.
+    has_late_seeds: bool,
     /// Whether a new seed list waits for its first lookups.
     is_looking_up: bool,
     /// The seed addresses that lead back to this node, although it advertises another one.
@@ -209,11 +211,27 @@ impl Local {
         self.readiness.answer_deadline = Some(env.in_intervals(JOIN_IDLE_INTERVALS));
     }
 
-    /// Records that the names of new seeds are being looked up.
+    /// Records that the application has set seeds after the start.
     #[cfg(feature = "unstable-hosting")]
-    pub(crate) fn on_seed_lookup(&mut self, env: &Env) {
-        self.readiness.is_looking_up = true;
-        self.on_seeds_changed(env);
+    pub(crate) fn on_late_seeds(&mut self, env: &Env, is_looking_up: bool) {
+        self.readiness.has_late_seeds = true;
+        self.readiness.is_looking_up = is_looking_up;
+        if is_looking_up {
+            self.on_seeds_changed(env);
+        }
+    }
+
+    /// Whether no seed can lead to a cluster that should get this node's data.
+    pub(super) fn needs_no_seed(&self, env: &Env) -> bool {
+        env.config.bootstrap || (self.may_start_cluster(env) && !self.readiness.is_looking_up)
+    }
+
+    /// As [`knows_cluster`](Self::knows_cluster), for a leave. Late seeds count like those at a start.
+    pub(super) fn has_found_cluster(&self, env: &Env) -> bool {
+        let tracker = &self.readiness;
+        tracker.has_peer_table
+            || self.needs_no_seed(env)
+            || (tracker.was_ready && !tracker.has_late_seeds)
     }
 
     /// Until when a seed may still answer, if this node has not found its cluster. A node with
