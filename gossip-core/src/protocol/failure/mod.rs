@@ -100,7 +100,7 @@ mod window;
 
 pub(crate) use heartbeats::{heartbeat_sender, record_first_contact};
 pub(crate) use machine::{Failure, Sign};
-pub use observation::Heartbeats;
+pub use observation::statistics::Heartbeats;
 
 #[cfg(test)]
 mod tests;

@@ -25,13 +25,12 @@
 //!   beyond [`Damping::max_timeout`].
 
 mod damping;
-mod statistics;
+pub(super) mod statistics;
 
 use core::net::SocketAddr;
 use core::time::Duration;
 
 pub(super) use self::damping::{Damping, Extent};
-pub use self::statistics::Heartbeats;
 use super::detector::{Detector, Thresholds, Window};
 use super::loss::{BURST_TIMEOUT, Loss, MAX_HEARING_INTERVALS};
 use super::timing::max_gap;
