@@ -348,9 +348,12 @@ fn tasks_that_stop_at_their_deadline_are_limited_too() {
             });
         }
     });
-    let ended = offer_load(&mut cluster, 3200, 25 * MILLI / 2);
+    let ended = offer_load(&mut cluster, 6400, 25 * MILLI / 4);
     let answered = ended.iter().filter(|it| it.result.is_ok()).count();
-    assert!(3 * answered >= ended.len(), "{answered} of {}", ended.len());
+    let is_refused = |it: &&Ended| it.result.as_ref().is_err_and(RequestError::is_retry_safe);
+    let refused = ended.iter().filter(is_refused).count();
+    let is_useful = 6 * answered >= ended.len() && 5 * refused >= 3 * ended.len();
+    assert!(is_useful, "{answered} and {refused} of {}", ended.len());
 }
 
 #[test]

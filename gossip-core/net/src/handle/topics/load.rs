@@ -5,7 +5,7 @@
 //! expires. Once most handlers outlast the timeout, the server therefore takes only as many requests
 //! as they finish in five eighths of it, and leaves the others in the node. That limit rises slowly,
 //! or as fast as the handlers do. It ends once it is not reached, or no slow handler finishes. It
-//! returns to the earlier demand once the lateness ends, if it has not helped.
+//! returns towards the earlier demand once the lateness ends, if it has not helped.
 //!
 //! Rates are those of a whole timeout, because handlers of equal duration finish in waves. A handler
 //! counts for two timeouts, so that those which are stuck do not keep the server closed.
@@ -75,6 +75,8 @@ pub(super) struct Load {
     peak: usize,
     /// The number of requests in the timeout before the limit began.
     demand: usize,
+    /// Whether it has been lifted since then.
+    was_lifted: bool,
 }
 
 impl Load {
@@ -184,7 +186,7 @@ impl Load {
     /// Records the demand. A limit that has ended only a moment ago may have lowered it.
     fn begin_limit(&mut self, now: Instant) {
         if now - self.limited_at >= self.timeout.saturating_mul(REMEMBERED_TIMEOUTS) {
-            (self.peak, self.demand) = (0, 0);
+            (self.peak, self.demand, self.was_lifted) = (0, 0, false);
         }
         let running = self.last_timeout().map(|it| it.running).sum();
         self.demand = self.demand.max(running);
@@ -207,10 +209,13 @@ impl Load {
         let slow = self.last_timeout().map(|it| it.slow).sum();
         let is_needed = slow > 0 && now - self.limited_at < self.timeout;
         let mut limit = self.limit.filter(|_| is_needed)?;
-        // A shared resource keeps its rate under a limit. A falling one shows another cause.
-        if limit < self.peak && limit <= lowest.max(self.peak / 2) {
-            limit = limit.max(self.demand.saturating_mul(LIMIT_PER_RISE));
-            self.peak = 0;
+        // A shared resource keeps its rate under a limit. A falling one shows another cause, unless
+        // a lift has brought the lateness back.
+        let fallen = if self.was_lifted { 0 } else { self.peak / 2 };
+        if limit < self.peak && limit <= lowest.max(fallen) {
+            let demand = self.demand.saturating_mul(LIMIT_PER_RISE);
+            limit = limit.max(demand.min(self.peak.saturating_mul(2)));
+            (self.peak, self.was_lifted) = (0, true);
         }
         let risen = limit.saturating_add(limit / LIMIT_PER_RISE);
         Some(risen.max(backlog(slow)))
