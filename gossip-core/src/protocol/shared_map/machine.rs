@@ -127,8 +127,8 @@ impl SharedMap {
         self.map.section_watches_mut()
     }
 
-    /// The replica, for its prefix watches.
-    #[cfg(feature = "unstable-hosting")]
+    /// The replica, for its prefix watches and its restore.
+    #[cfg(any(feature = "unstable-hosting", feature = "store"))]
     pub(crate) const fn map_mut(&mut self) -> &mut Map {
         &mut self.map
     }
