@@ -54,9 +54,10 @@ impl Map {
         self.collect_kind(Kind::Expiry, grace)
     }
 
-    /// Whether [`collect_expired`](Self::collect_expired) can have anything to do.
-    pub(crate) fn has_erased_values(&self) -> bool {
-        self.garbage.tombstones().has_due(Kind::Expiry, u64::MAX)
+    /// Whether [`collect_expired`](Self::collect_expired) can have anything to do, now or once a held
+    /// value has been erased.
+    pub(crate) fn has_ttls(&self) -> bool {
+        !self.expiries.is_empty() || self.garbage.tombstones().has_due(Kind::Expiry, u64::MAX)
     }
 
     fn collect_kind(&mut self, kind: Kind, grace: Duration) -> bool {

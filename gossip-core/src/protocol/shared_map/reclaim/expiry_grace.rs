@@ -34,7 +34,7 @@ impl ExpiryGrace {
         self.stored_members = members;
     }
 
-    /// `None` while this node may not know who is away, or holds no erased value.
+    /// `None` while this node may not know who is away, or holds no write with a TTL.
     pub(super) const fn current(&self) -> Option<Duration> {
         self.current
     }
