@@ -407,6 +407,33 @@ fn a_restarted_seed_that_its_peers_call_knows_their_time_once_it_is_ready() {
 }
 
 #[test]
+fn an_expired_winner_hides_an_older_value_throughout_a_heal() {
+    for seed in 0..20 {
+        let mut cluster = Cluster::of(4).seed(seed).form();
+        (0..3).for_each(|it| cluster.cut_off([it]));
+        for (writer, ttl) in [(0, 120 * MINUTE), (1, 12 * SECOND)] {
+            let put = Command::Put {
+                key: key("lease"),
+                value: value("held"),
+                policy: Policy::LastWriteWins,
+                lifetime: Some(ttl),
+            };
+            cluster.command(writer, put);
+            cluster.pass(SECOND);
+        }
+        cluster.pass(2 * MINUTE);
+        cluster.heal();
+        let winner = cluster.node(1).map().own();
+        for _ in 0..500 {
+            cluster.pass(10 * MILLI);
+            for at in (0..4).filter(|it| cluster.node(*it).map().frontier(winner) > 0) {
+                assert!(cluster.read(at, "lease").is_empty(), "seed {seed}, n{at}");
+            }
+        }
+    }
+}
+
+#[test]
 fn the_lead_of_a_stored_stamp_expires_no_value() {
     let mut cluster = Cluster::of(5).seeds(0..3).disks(Durability::Synced).form();
     cluster.set_clock(0, 3000);

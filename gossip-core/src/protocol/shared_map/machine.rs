@@ -261,8 +261,8 @@ impl SharedMap {
         self.offers.on_round(env, self.receiving.is_busy());
         self.spread_soon(env, effects);
         self.sending.sessions.follow_deaths(&self.map);
-        // A node that is cut off erases nothing, but must remember that members were away.
-        if self.is_synced() && members.is_learned && self.map.has_ttls() {
+        // An absence counts even without erased values, because those may arrive when it ends.
+        if self.is_synced() && members.is_learned {
             let uptime = self.reclaim.uptime(env);
             self.reclaim.expiry_grace.on_round(env, members, uptime);
         } else {

@@ -54,12 +54,6 @@ impl Map {
         self.collect_kind(Kind::Expiry, grace)
     }
 
-    /// Whether [`collect_expired`](Self::collect_expired) can have anything to do, now or once a held
-    /// value has been erased.
-    pub(crate) fn has_ttls(&self) -> bool {
-        !self.expiries.is_empty() || self.garbage.tombstones().has_due(Kind::Expiry, u64::MAX)
-    }
-
     fn collect_kind(&mut self, kind: Kind, grace: Duration) -> bool {
         let Some(due) = self.wall.as_millis().checked_sub(millis(grace)) else {
             return false;

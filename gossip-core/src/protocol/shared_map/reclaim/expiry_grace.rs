@@ -34,7 +34,7 @@ impl ExpiryGrace {
         self.stored_members = members;
     }
 
-    /// `None` while this node may not know who is away, or holds no write with a TTL.
+    /// `None` while this node may not know who is away.
     pub(super) const fn current(&self) -> Option<Duration> {
         self.current
     }
@@ -66,7 +66,7 @@ impl ExpiryGrace {
 /// Whether a member with a map has gone away, and may still return.
 fn is_any_away(env: &Env, members: &Members) -> bool {
     let is_away = |it: &Record| {
-        it.state() != MemberState::Live && it.has_map() && env.now - it.since() < MAX_GRACE
+        it.state() != MemberState::Live && env.now - it.since() < MAX_GRACE && it.has_map()
     };
     !members.table.are_all_live() && members.table.iter().any(is_away)
 }
