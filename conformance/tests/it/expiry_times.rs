@@ -393,16 +393,23 @@ fn a_restarted_node_knows_the_time_of_the_cluster_once_it_is_ready() {
 
 #[test]
 fn a_restarted_seed_that_its_peers_call_knows_their_time_once_it_is_ready() {
-    for seed in 0..12 {
+    for seed in 0..4 {
         let mut cluster = Cluster::of(5).seed(seed).seeds([0]).form();
         cluster.set_clock(0, -20_000);
+        cluster.put(1, "key", "value");
         cluster.pass(45 * SECOND);
-        cluster.crash(0);
-        cluster.pass(u32::try_from(seed).unwrap() * 400 * MILLI);
-        cluster.restart(0);
-        cluster.until(MINUTE, |it| it.node(0).readiness().is_ready());
-        let [own, peer] = [0, 1].map(|it| cluster.node(it).ttl_start().as_millis());
-        assert!(own.abs_diff(peer) < 2000, "seed {seed}");
+        for restart in 0..6 {
+            cluster.crash(0);
+            cluster.pass((restart + 1) * 700 * MILLI);
+            cluster.restart(0);
+            let is_ready = (0..10_000).any(|_| {
+                cluster.pass(MILLI);
+                cluster.node(0).readiness().is_ready()
+            });
+            let [own, peer] = [0, 1].map(|it| cluster.node(it).ttl_start().as_millis());
+            assert!(is_ready && own.abs_diff(peer) < 2000, "seed {seed}");
+            cluster.pass(15 * SECOND);
+        }
     }
 }
 

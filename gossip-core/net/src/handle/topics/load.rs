@@ -132,7 +132,8 @@ impl Load {
     }
 
     fn period_length(&self) -> Duration {
-        part(self.timeout, PERIODS_PER_TIMEOUT as u32).max(MIN_LOAD_PERIOD)
+        let periods = u32::try_from(PERIODS_PER_TIMEOUT).unwrap_or(u32::MAX);
+        part(self.timeout, periods).max(MIN_LOAD_PERIOD)
     }
 
     fn advance(&mut self, now: Instant) {
