@@ -313,9 +313,9 @@ fn pooled_tasks(size: usize, duration: Duration, is_nested: bool) -> Simulation 
 fn tasks_that_share_a_pool_use_most_of_it_under_twice_its_load() {
     for (size, millis, is_nested) in [(50, 450, false), (4, 250, false), (8, 80, true)] {
         let duration = millis * MILLI;
-        let mut cluster = pooled_tasks(size as usize, duration, is_nested);
+        let mut cluster = pooled_tasks(size.try_into().unwrap(), duration, is_nested);
         let calls = 2 * size * 40_000 / millis;
-        let ended = offer_load(&mut cluster, calls as usize, duration / size / 2);
+        let ended = offer_load(&mut cluster, calls.try_into().unwrap(), duration / size / 2);
         let answered = ended.iter().filter(|it| it.result.is_ok()).count();
         let capacity = ended.len() / 2;
         assert!(
