@@ -393,8 +393,9 @@ fn a_restarted_node_knows_the_time_of_the_cluster_once_it_is_ready() {
 
 #[test]
 fn a_restarted_seed_that_its_peers_call_knows_their_time_once_it_is_ready() {
-    for seed in 0..4 {
-        let mut cluster = Cluster::of(5).seed(seed).seeds([0]).form();
+    for seed in 0..6 {
+        let options = Cluster::of(5).seed(seed).disks(Durability::Synced);
+        let mut cluster = options.seeds([0]).form();
         cluster.set_clock(0, -20_000);
         cluster.put(1, "key", "value");
         cluster.pass(45 * SECOND);
