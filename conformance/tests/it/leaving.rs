@@ -132,6 +132,22 @@ fn restored_writes_are_handed_over_even_before_the_join() {
 }
 
 #[test]
+fn a_node_without_seeds_hands_over_to_the_members_in_its_store() {
+    let mut cluster = Cluster::of(2)
+        .seeds([0])
+        .disks(Durability::Synced)
+        .delay(Delay::uniform(400 * MILLI, 400 * MILLI))
+        .form();
+    cluster.pass(3 * SECOND);
+    cluster.restart(0);
+    cluster.broadcast(0, "topic", "payload");
+    cluster.put(0, "k0", "v");
+    assert_eq!(leave(&mut cluster, 0).0, HandOver::Complete);
+    assert_eq!(keys(&cluster, 1, 1), 1);
+    assert!(cluster.has_emitted(1, |it| matches!(it, Event::Broadcast { .. })));
+}
+
+#[test]
 #[ignore = "long"]
 fn nodes_that_all_leave_at_once_do_not_wait_for_each_other() {
     let mut cluster = Cluster::of(5).form();

@@ -158,6 +158,7 @@ impl Node {
             let other = below(&mut node.effects.rng, known.len());
             known.swap(at, other);
         }
+        node.local.set_stored_members(!known.is_empty());
         for (id, address) in known {
             node.removal.removed_addresses.record(id, address);
         }
@@ -192,6 +193,7 @@ impl Node {
                 self.removal.removed_addresses.forget(*id);
             }
             stored.moved_from = Some(old);
+            self.local.set_stored_members(false);
         }
     }
 

@@ -101,6 +101,8 @@ pub(super) struct Tracker {
     has_unresolved_name: bool,
     /// Whether the application has set seeds after the start.
     has_late_seeds: bool,
+    /// Whether the node calls members that it knows from its store.
+    has_stored_members: bool,
     /// Whether a new seed list waits for its first lookups.
     is_looking_up: bool,
     /// The seed addresses that lead back to this node, although it advertises another one.
@@ -221,6 +223,12 @@ impl Local {
         }
     }
 
+    /// Records whether the node calls members that it knows from its store.
+    #[cfg(feature = "store")]
+    pub(crate) const fn set_stored_members(&mut self, has_any: bool) {
+        self.readiness.has_stored_members = has_any;
+    }
+
     /// Whether no seed can lead to a cluster that should get this node's data.
     pub(super) fn needs_no_seed(&self, env: &Env) -> bool {
         env.config.bootstrap || (self.may_start_cluster(env) && !self.readiness.is_looking_up)
@@ -234,11 +242,12 @@ impl Local {
             || (tracker.was_ready && !tracker.has_late_seeds)
     }
 
-    /// Until when a seed may still answer, if this node has not found its cluster. A node with
-    /// `bootstrap` or with late seeds is ready before that.
+    /// Until when a seed or a stored member may still answer, if this node has not found its
+    /// cluster. A node with `bootstrap` or with late seeds is ready before that.
     pub(super) fn expects_seeds_until(&self, env: &Env) -> Option<Instant> {
         let tracker = &self.readiness;
-        let has_seeds = tracker.is_looking_up || tracker.has_other_seeds(env);
+        let has_seeds =
+            tracker.is_looking_up || tracker.has_stored_members || tracker.has_other_seeds(env);
         (tracker.answer_deadline).filter(|_| has_seeds && !tracker.has_peer_table)
     }
 
