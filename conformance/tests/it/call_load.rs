@@ -184,6 +184,15 @@ fn a_few_stuck_tasks_delay_no_other_call() {
 
 #[test]
 #[ignore = "long"]
+fn two_of_three_backends_that_hang_delay_no_call_of_the_third() {
+    let mut cluster = waiting_tasks(|number| if number.is_multiple_of(3) { 1 } else { 1500 });
+    for call in offer_load(&mut cluster, 4000, 4 * MILLI) {
+        assert_eq!(call.result.is_ok(), call.number.is_multiple_of(3));
+    }
+}
+
+#[test]
+#[ignore = "long"]
 fn a_server_recovers_soon_after_its_tasks_were_late() {
     let slow_again = |number| match number {
         ..750 => 1000 + number % 9 * 400,

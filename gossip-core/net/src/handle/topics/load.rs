@@ -2,10 +2,11 @@
 //!
 //! A loop that starts a task for each request takes them as fast as they come. If the tasks share a
 //! slower resource, the queue moves into the application, where nothing refuses a request before it
-//! expires. Once most handlers outlast the timeout, the server therefore takes only as many requests
-//! as they finish in five eighths of it, and leaves the others in the node. That limit rises slowly,
-//! or as fast as the handlers do. It ends once it is not reached, or no slow handler finishes. It
-//! returns towards the earlier demand once the lateness ends, if it has not helped.
+//! expires. Once nearly all handlers outlast the timeout, the server therefore takes only as many
+//! requests as they finish in five eighths of it, and leaves the others in the node. That limit rises
+//! slowly, or as fast as the handlers do, and is set anew whenever most are late. It ends once it is
+//! not reached, or no slow handler finishes. It returns towards the earlier demand once the lateness
+//! ends, if it has not helped.
 //!
 //! Rates are those of a whole timeout, because handlers of equal duration finish in waves. A handler
 //! counts for two timeouts, so that those which are stuck do not keep the server closed.
@@ -26,7 +27,10 @@ const LIMIT_PER_RISE: usize = 128;
 /// Earlier periods are judged too until this many handlers have finished, or a few late ones would
 /// often be the majority.
 const MIN_JUDGED_HANDLERS: usize = 32;
-/// It has room for a handler and for its call of the same topic.
+/// A limit begins only if fewer than one in this many handlers is in time. Those may not share the
+/// slow resource at all, and a limit would refuse their requests too.
+const HANDLERS_PER_TIMELY_ONE: usize = 8;
+/// A limit has room for a handler and for its call of the same topic.
 const MIN_HANDLER_LIMIT: usize = 2;
 /// Fewer handlers than this are no backlog.
 const MIN_BACKLOG_HANDLERS: usize = 8;
@@ -167,7 +171,8 @@ impl Load {
         self.periods.iter().take(PERIODS_PER_TIMEOUT)
     }
 
-    fn are_most_late(&self) -> bool {
+    /// Whether fewer than one in `share` of the latest handlers has finished in time.
+    fn are_late(&self, share: usize) -> bool {
         let (mut finished, mut late) = (0_usize, 0_usize);
         for period in self.last_timeout() {
             if finished < MIN_JUDGED_HANDLERS {
@@ -175,7 +180,7 @@ impl Load {
                 late = late.saturating_add(period.late);
             }
         }
-        late > finished / 2
+        finished.saturating_sub(late).saturating_mul(share) < finished
     }
 
     /// Without a backlog, the finished handlers show the demand and not the capacity.
@@ -198,7 +203,11 @@ impl Load {
             per_timeout.saturating_mul(MAX_BACKLOG_PERIODS * LIMIT_PER_RISE / PERIODS_PER_TIMEOUT)
         };
         let lowest = MIN_HANDLER_LIMIT * LIMIT_PER_RISE;
-        if self.are_most_late() && (self.limit.is_some() || self.has_backlog()) {
+        let is_overloaded = match self.limit {
+            Some(_) => self.are_late(2),
+            None => self.are_late(HANDLERS_PER_TIMELY_ONE) && self.has_backlog(),
+        };
+        if is_overloaded {
             if self.limit.is_none() {
                 self.begin_limit(now);
             }
