@@ -279,6 +279,24 @@ fn a_put_over_a_counter_repeats_no_conflict() {
 }
 
 #[test]
+fn a_delete_of_a_counter_that_arrives_after_a_partition_repeats_no_conflict() {
+    let mut cluster = Cluster::of(4).form();
+    add(&mut cluster, 3, 1);
+    cluster.pass(2 * SECOND);
+    cluster.cut_off([2]);
+    cluster.delete(2, "hits");
+    for writer in 0..2 {
+        cluster.put(writer, "hits", writer.to_string());
+    }
+    cluster.pass(MINUTE);
+    cluster.heal();
+    cluster.until(MINUTE, Cluster::is_converged);
+    let events = cluster.events().iter().filter(|it| it.by == 3);
+    let conflicts = events.filter(|it| matches!(it.event, Event::Conflict { .. }));
+    assert_eq!(conflicts.count(), 1);
+}
+
+#[test]
 fn a_counter_with_a_ttl_covers_a_fixed_window() {
     let mut cluster = Cluster::of(3).form();
     for _ in 0..2 {

@@ -202,20 +202,20 @@ impl<'a> View<'a> {
     /// The expiries that a delete ends or inherits.
     pub(super) fn expiries_to_end(&self, map: &Map) -> Vec<u64> {
         let mut ends: Vec<u64> = self.share_expiries().collect();
+        let is_reset = self
+            .shares
+            .iter()
+            .any(|it| !it.is_start_value || it.expiry.is_some() || it.process != map.own());
         // No reset is written over erased shares alone, so the earlier ones stay as they are.
         let is_erased = |it: &Share| {
             !is_ahead(it.expiry, self.now) && self.history.held_by(map, it.undeleted) == 0
         };
-        if self.shares.iter().all(is_erased) {
+        if !is_reset || self.shares.iter().all(is_erased) {
             ends.clear();
         } else {
             ends.extend(self.ended().into_iter().rev().take(MAX_INHERITED_EXPIRIES));
         }
         // A reset also replaces the texts that are concurrent with the counter (rule M29a).
-        let is_reset = self
-            .shares
-            .iter()
-            .any(|it| !it.is_start_value || it.expiry.is_some() || it.process != map.own());
         if is_reset {
             let held = self.history.held_by(map, self.contenders());
             ends.extend(self.history.iter(held).filter_map(|(_, it)| it.expiry));

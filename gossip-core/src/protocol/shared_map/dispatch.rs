@@ -35,6 +35,8 @@ impl SharedMap {
         if !self.admit_message(members, effects, peer, datagram) {
             return FlowAction::Nothing;
         }
+        // The timer follows only the values that the map holds, and one may arrive expired.
+        self.map.tick(self.expiry_time(env, env.now));
         if matches!(datagram.message, Message::Push(head) if head.segment == Segment::ALL) {
             self.decline_import(env, members, effects, votes, peer.origin.id);
         }

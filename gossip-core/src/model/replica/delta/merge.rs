@@ -160,11 +160,20 @@ pub(crate) enum Effect {
 /// latest that it drops.
 type Cause = (Effect, Stamp, Origin);
 
+/// What a delta does with a key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KeyChange {
+    /// Its position in the order of the delta.
+    pub(crate) rank: usize,
+    pub(crate) cause: Cause,
+    /// Whether it gains a write that can be a party to a conflict.
+    pub(crate) may_conflict: bool,
+}
+
 /// The keys that a delta may change, up to the capacity of the change queue.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DeltaChanges {
-    /// Each key, with its rank in the order of the delta and the write that causes its change.
-    pub(crate) keys: BTreeMap<Key, (usize, Cause)>,
+    pub(crate) keys: BTreeMap<Key, KeyChange>,
     pub(crate) dropped: DropReports,
     /// The size of the large values that the events will copy.
     large_bytes: usize,

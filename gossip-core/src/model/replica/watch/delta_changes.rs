@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 use super::change_queue::{DroppedValue, MapChange, large_bytes};
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::{Origin, Version};
-use crate::model::replica::delta::merge::{DeltaChanges, Effect, MergePhase};
+use crate::model::replica::delta::merge::{DeltaChanges, Effect, KeyChange, MergePhase};
 use crate::model::replica::map::Map;
 use crate::model::replica::section::is_reserved;
 use crate::model::replica::storage::slab::{Held, WriteSlot};
@@ -60,8 +60,13 @@ impl Map {
         let write = held.write();
         if let (Ok(key), Some(origin)) = (Key::new(write.key_text()), self.origin_of(held)) {
             let (rank, cause) = (changes.keys.len(), (effect, write.stamp, origin));
-            let (_, known) = changes.keys.entry(key).or_insert((rank, cause));
-            *known = cause.max(*known);
+            let change = changes.keys.entry(key).or_insert(KeyChange {
+                rank,
+                cause,
+                may_conflict: false,
+            });
+            change.cause = cause.max(change.cause);
+            change.may_conflict |= effect == Effect::Inserts && !write.is_reset();
         }
     }
 
@@ -136,18 +141,19 @@ impl Map {
             return;
         }
         let mut keys: Vec<_> = (changes.keys.into_iter())
-            .filter_map(|(key, (rank, cause))| {
+            .filter_map(|(key, change)| {
                 let key_pos = self.writes.find(key.as_str().as_bytes());
                 let key_pos = key_pos.ok()?;
-                Some((rank, key, key_pos, self.first_value(key_pos), cause))
+                Some((change, key, key_pos, self.first_value(key_pos)))
             })
             .collect();
-        keys.sort_unstable_by_key(|(rank, ..)| *rank);
+        keys.sort_unstable_by_key(|(change, ..)| change.rank);
         self.writes.commit();
-        for (_, key, key_pos, old, (effect, stamp, origin)) in keys {
+        for (change, key, key_pos, old) in keys {
+            let (effect, stamp, origin) = change.cause;
             if effect == Effect::Inserts {
                 let first = self.writes.first(key_pos);
-                let concurrent = self.writes.linked(first).nth(1).is_some();
+                let concurrent = change.may_conflict && self.writes.linked(first).nth(1).is_some();
                 self.queue_write_events(key, first, old, (origin, stamp), concurrent);
             } else {
                 let new = self.first_value(key_pos);
