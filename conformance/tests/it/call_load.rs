@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, VecDeque};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use conformance::service::{Simulation, Spawner};
 use conformance::testkit::{MILLI, SECOND};
 use futures_lite::StreamExt;
+use futures_lite::future::zip;
 use gossip_core::MAX_QUERIES;
 use gossip_net::{Handle, Placement, RequestError, Value};
 
@@ -185,9 +187,48 @@ fn a_few_stuck_tasks_delay_no_other_call() {
 #[test]
 #[ignore = "long"]
 fn two_of_three_backends_that_hang_delay_no_call_of_the_third() {
-    let mut cluster = waiting_tasks(|number| if number.is_multiple_of(3) { 1 } else { 1500 });
-    for call in offer_load(&mut cluster, 4000, 4 * MILLI) {
-        assert_eq!(call.result.is_ok(), call.number.is_multiple_of(3));
+    // Runs of hanging calls occur by chance.
+    fn is_healthy(number: u32) -> bool {
+        BuildHasherDefault::<DefaultHasher>::new()
+            .hash_one(number)
+            .is_multiple_of(3)
+    }
+    let mut cluster = waiting_tasks(|number| if is_healthy(number) { 20 } else { 3000 });
+    for call in offer_load(&mut cluster, 12_000, 10 * MILLI) {
+        assert_eq!(call.result.is_ok(), is_healthy(call.number), "{call:?}");
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn cache_hits_do_not_hide_the_overload_of_a_pool() {
+    let mut cluster = pooled_tasks(8, 40 * MILLI, false);
+    let client = cluster.handle(1);
+    cluster.spawn(1, async move {
+        while client.sleep(12 * MILLI).await.is_ok() {
+            let client = client.clone();
+            Spawner::current().spawn(async move {
+                let _ = client.call("work", "", "quick", SECOND).await;
+            });
+        }
+    });
+    let ended = offer_load(&mut cluster, 12_000, 40 * MILLI / 16);
+    let answered = ended.iter().filter(|it| it.result.is_ok()).count();
+    assert!(4 * answered >= ended.len(), "{answered} of {}", ended.len());
+}
+
+#[test]
+fn a_leave_reports_a_call_that_its_handler_has_not_answered() {
+    for millis in [9000, 12_000] {
+        let mut cluster = waiting_tasks(|number| number);
+        let (server, client) = (cluster.handle(0), cluster.handle(1));
+        let call = client.call("work", "", numbered(millis, 4), 30 * SECOND);
+        let leave = async {
+            server.sleep(100 * MILLI).await.unwrap();
+            server.leave_and_wait().await
+        };
+        let (answer, left) = cluster.block_on(30 * SECOND, zip(call, leave));
+        assert_eq!([answer.is_ok(), left.is_ok()], [millis < 10_000; 2]);
     }
 }
 

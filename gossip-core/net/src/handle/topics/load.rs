@@ -2,11 +2,16 @@
 //!
 //! A loop that starts a task for each request takes them as fast as they come. If the tasks share a
 //! slower resource, the queue moves into the application, where nothing refuses a request before it
-//! expires. Once nearly all handlers outlast the timeout, the server therefore takes only as many
-//! requests as they finish in five eighths of it, and leaves the others in the node. That limit rises
-//! slowly, or as fast as the handlers do, and is set anew whenever most are late. It ends once it is
-//! not reached, or no slow handler finishes. It returns towards the earlier demand once the lateness
-//! ends, if it has not helped.
+//! expires. The server then takes only as many requests as its handlers finish in five eighths of
+//! the timeout, and leaves the others in the node.
+//!
+//! A limit begins once most handlers are late and take ever longer, or nearly all are late. A backend
+//! that hangs makes its handlers late too, but by a constant time, and a limit would only refuse the
+//! requests that do not need it.
+//!
+//! The limit rises slowly, or as fast as the handlers do, and is set anew whenever most are late. It
+//! ends once it is not reached, or no slow handler finishes. It returns towards the earlier demand
+//! once the lateness ends, if it has not helped.
 //!
 //! Rates are those of a whole timeout, because handlers of equal duration finish in waves. A handler
 //! counts for two timeouts, so that those which are stuck do not keep the server closed.
@@ -27,9 +32,8 @@ const LIMIT_PER_RISE: usize = 128;
 /// Earlier periods are judged too until this many handlers have finished, or a few late ones would
 /// often be the majority.
 const MIN_JUDGED_HANDLERS: usize = 32;
-/// A limit begins only if fewer than one in this many handlers is in time. Those may not share the
-/// slow resource at all, and a limit would refuse their requests too.
-const HANDLERS_PER_TIMELY_ONE: usize = 8;
+/// Nearly all handlers are late if fewer than one in this many is in time.
+const HANDLERS_PER_TIMELY_ONE: usize = 16;
 /// A limit has room for a handler and for its call of the same topic.
 const MIN_HANDLER_LIMIT: usize = 2;
 /// Fewer handlers than this are no backlog.
@@ -51,6 +55,8 @@ struct Period {
     slow: usize,
     /// Those of them that reached their deadline, and took about a timeout or more.
     late: usize,
+    /// The shortest duration of a late one.
+    lateness: Option<Duration>,
 }
 
 /// When a handler began.
@@ -72,6 +78,8 @@ pub(super) struct Load {
     period_start: Instant,
     /// The longest recent one of a slow handler. A quick one says nothing about the others.
     timeout: Duration,
+    /// How long the late handlers took when they became the majority.
+    first_lateness: Option<Duration>,
     limit: Option<usize>,
     /// When the limit was last set or reached. It ends a timeout later.
     limited_at: Instant,
@@ -109,6 +117,7 @@ impl Load {
         let allowed = self.timeout.saturating_sub(length).max(taken.time_left);
         if took >= allowed.max(length) {
             current.late = current.late.saturating_add(1);
+            current.lateness = Some(current.lateness.map_or(took, |it| it.min(took)));
         }
         if let Some(began) = self.periods.get_mut(self.period.wrapping_sub(taken.period)) {
             began.running = began.running.saturating_sub(1);
@@ -171,8 +180,7 @@ impl Load {
         self.periods.iter().take(PERIODS_PER_TIMEOUT)
     }
 
-    /// Whether fewer than one in `share` of the latest handlers has finished in time.
-    fn are_late(&self, share: usize) -> bool {
+    fn are_most_late(&self) -> bool {
         let (mut finished, mut late) = (0_usize, 0_usize);
         for period in self.last_timeout() {
             if finished < MIN_JUDGED_HANDLERS {
@@ -180,7 +188,32 @@ impl Load {
                 late = late.saturating_add(period.late);
             }
         }
-        finished.saturating_sub(late).saturating_mul(share) < finished
+        late > finished / 2
+    }
+
+    /// This shows an overload of handlers that stop at their deadline.
+    fn are_nearly_all_late(&self) -> bool {
+        let finished: usize = self.periods.iter().map(|it| it.finished).sum();
+        let late: usize = self.periods.iter().map(|it| it.late).sum();
+        finished.saturating_sub(late) < finished.div_ceil(HANDLERS_PER_TIMELY_ONE)
+    }
+
+    /// Whether the late handlers take longer than when they became the majority, as in a queue.
+    fn is_lateness_growing(&mut self) -> bool {
+        let Some(lateness) = self.last_timeout().filter_map(|it| it.lateness).min() else {
+            return false;
+        };
+        let first = *self.first_lateness.get_or_insert(lateness);
+        lateness > first.saturating_add(self.period_length())
+    }
+
+    fn is_overloaded(&mut self) -> bool {
+        if !self.are_most_late() {
+            self.first_lateness = None;
+            return false;
+        }
+        let is_growing = self.is_lateness_growing();
+        self.limit.is_some() || (self.has_backlog() && (is_growing || self.are_nearly_all_late()))
     }
 
     /// Without a backlog, the finished handlers show the demand and not the capacity.
@@ -203,11 +236,7 @@ impl Load {
             per_timeout.saturating_mul(MAX_BACKLOG_PERIODS * LIMIT_PER_RISE / PERIODS_PER_TIMEOUT)
         };
         let lowest = MIN_HANDLER_LIMIT * LIMIT_PER_RISE;
-        let is_overloaded = match self.limit {
-            Some(_) => self.are_late(2),
-            None => self.are_late(HANDLERS_PER_TIMELY_ONE) && self.has_backlog(),
-        };
-        if is_overloaded {
+        if self.is_overloaded() {
             if self.limit.is_none() {
                 self.begin_limit(now);
             }

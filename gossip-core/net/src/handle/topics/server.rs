@@ -34,8 +34,8 @@ type Decode<T> = fn(Value) -> Result<T, String>;
 /// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
 /// node running, and ends when the node stops.
 ///
-/// Under overload, it yields the newest requests first. Once nearly all handlers finish too late,
-/// it also limits how many run at once. The node refuses the others before their callers time out.
+/// Under overload, it yields the newest requests first. Once its handlers fall behind, it also
+/// limits how many run at once. The node refuses the others before their callers time out.
 #[derive(Debug)]
 #[must_use = "the node serves the topic only until this is dropped"]
 pub struct Server<T = Value> {
