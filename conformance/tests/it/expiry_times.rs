@@ -441,6 +441,87 @@ fn an_expired_winner_hides_an_older_value_throughout_a_heal() {
     }
 }
 
+fn put_lease(cluster: &mut Cluster, writer: usize) {
+    let put = Command::Put {
+        key: key("lease"),
+        value: value("held"),
+        policy: Policy::LastWriteWins,
+        lifetime: Some(5 * SECOND),
+    };
+    cluster.command(writer, put);
+    cluster.pass(SECOND);
+}
+
+fn assert_heal_shows_no_value(mut cluster: Cluster) {
+    cluster.take_events();
+    cluster.heal();
+    cluster.pass(MINUTE);
+    let is_value = |it: &Event| matches!(it, Event::MapChanged { new: Some(_), .. });
+    assert_eq!(cluster.count_events(is_value), 0);
+    assert!(cluster.read(2, "lease").is_empty());
+}
+
+#[test]
+fn an_expired_winner_is_kept_until_its_holder_knows_who_is_away() {
+    // The holder is paused before it has noticed the partition.
+    let mut cluster = Cluster::of(3).form();
+    cluster.pass(MINUTE);
+    cluster.cut_off([0]);
+    cluster.put(2, "lease", "older");
+    cluster.pass(SECOND);
+    put_lease(&mut cluster, 0);
+    cluster.pause(0);
+    cluster.pass(80 * SECOND);
+    cluster.resume(0);
+    cluster.pass(MINUTE);
+    assert_heal_shows_no_value(cluster);
+
+    // The holder joins behind a gateway, and at first sees the other site as joining.
+    let options = Cluster::of(6).spare(1).datacenters(&[3, 3]);
+    let mut cluster = options.gateways(0..2).form();
+    cluster.cut_off([1, 3, 5]);
+    cluster.put(3, "lease", "older");
+    cluster.pass(MINUTE);
+    put_lease(&mut cluster, 2);
+    cluster.pass(2 * MINUTE);
+    cluster.start(6);
+    cluster.pass(MINUTE);
+    assert_heal_shows_no_value(cluster);
+}
+
+#[test]
+fn a_newcomer_does_not_stand_in_for_a_stored_member_that_is_away() {
+    let mut cluster = Cluster::of(3).spare(1).disks(Durability::Synced).form();
+    cluster.cut_off([2]);
+    cluster.put(2, "lease", "older");
+    cluster.pass(30 * SECOND);
+    (0..2).for_each(|it| cluster.crash(it));
+    (0..2).for_each(|it| cluster.start(it));
+    cluster.pass(30 * SECOND);
+    cluster.start(3);
+    cluster.pass(30 * SECOND);
+    put_lease(&mut cluster, 0);
+    cluster.pass(7 * MINUTE);
+    cluster.heal();
+    cluster.pass(MINUTE);
+    cluster.assert_all_read("lease", &[]);
+}
+
+#[test]
+fn a_value_that_arrives_expired_repeats_no_conflict() {
+    let mut cluster = Cluster::of(3).form();
+    cluster.cut_off([2]);
+    put_lease(&mut cluster, 2);
+    cluster.pass(20 * SECOND);
+    (0..2).for_each(|it| cluster.put(it, "lease", it.to_string()));
+    cluster.pass(10 * SECOND);
+    cluster.heal();
+    cluster.pass(30 * SECOND);
+    let events = cluster.events().iter().filter(|it| it.by == 0);
+    let conflicts = events.filter(|it| matches!(it.event, Event::Conflict { .. }));
+    assert_eq!(conflicts.count(), 1);
+}
+
 #[test]
 fn the_lead_of_a_stored_stamp_expires_no_value() {
     let mut cluster = Cluster::of(5).seeds(0..3).disks(Durability::Synced).form();

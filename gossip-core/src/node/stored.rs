@@ -50,6 +50,8 @@ pub(super) struct Stored {
     pub(super) known: Option<(Generation, u64)>,
     pub(super) attributes: Vec<u8>,
     pub(super) addresses: BTreeMap<NodeId, SocketAddr>,
+    /// The position in `addresses` from which a lone node calls members next.
+    pub(super) rotation: usize,
     /// This node's stored address, if it has left the stored members behind there (rule K5).
     pub(super) moved_from: Option<SocketAddr>,
     /// When the members' addresses were last compared with the stored ones, and the number of

@@ -13,10 +13,13 @@ use crate::api::seed::SeedList;
 use crate::api::store::{FORMAT, RecordKey, RestoreError, StoreBatch};
 use crate::base::codec;
 use crate::base::identity::{Identity, NodeId};
+#[cfg(feature = "unstable-hosting")]
+use crate::base::logging::log;
 use crate::base::rng::below;
 use crate::base::time::{Instant, UnixTime};
 use crate::model::member_log::attribute::{encode_address, user_key};
 use crate::model::membership::MemberState;
+use crate::protocol::removed_addresses::MAX_REMOVED_ADDRESSES;
 
 /// The maximum time between two writes of the clock's latest timestamp to the store.
 const STAMP_STORE_PERIOD: Duration = Duration::from_mins(1);
@@ -151,14 +154,17 @@ impl Node {
             node.shared_map.map_mut().tick(wall);
         }
         #[cfg(feature = "map")]
-        node.shared_map
-            .restore(replica, stored.peak.restore(stored.addresses.len()))?;
+        node.shared_map.restore(
+            replica,
+            stored.addresses.keys().copied().collect(),
+            stored.peak.restore(stored.addresses.len()),
+        )?;
         // The list of addresses is bounded, so shuffle to give each node a different sample.
         for at in 0..known.len() {
             let other = below(&mut node.effects.rng, known.len());
             known.swap(at, other);
         }
-        node.local.set_stored_members(!known.is_empty());
+        node.local.set_stored_members(&node.env, !known.is_empty());
         for (id, address) in known {
             node.removal.removed_addresses.record(id, address);
         }
@@ -193,8 +199,34 @@ impl Node {
                 self.removal.removed_addresses.forget(*id);
             }
             stored.moved_from = Some(old);
-            self.local.set_stored_members(false);
+            self.local.set_stored_members(&self.env, false);
+            log!(warn, self.effects.logger, "store",
+                "the store may be a copy, so its members are not contacted; set seeds to rejoin them"
+                as reported, stored_address = %old);
         }
+    }
+
+    /// Makes a lone node call the next stored members, if it has more than it calls at once. Most of
+    /// them may have left for good.
+    pub(super) fn rotate_stored_members(&mut self) {
+        let Some(stored) = self.stored.as_mut().filter(|it| it.moved_from.is_none()) else {
+            return;
+        };
+        if self.members.table.len() > 1 || stored.addresses.len() <= MAX_REMOVED_ADDRESSES {
+            return;
+        }
+        let env = &self.env;
+        let first = stored
+            .rotation
+            .checked_rem(stored.addresses.len())
+            .unwrap_or(0);
+        let next = stored.addresses.iter().cycle().skip(first);
+        for (id, at) in next.take(MAX_REMOVED_ADDRESSES) {
+            if *id != env.own_id && *at != env.address && env.config.admit.admits(*id, *at) {
+                self.removal.removed_addresses.record(*id, *at);
+            }
+        }
+        stored.rotation = first.saturating_add(MAX_REMOVED_ADDRESSES);
     }
 
     /// The address in this node's store, if an adapter has started it at another one without seeds.
@@ -382,6 +414,8 @@ impl Node {
         // The batch that stores the new address drops the members, or the next start would call them.
         let max = match stored.moved_from {
             Some(_) => 0,
+            // Any of them may be the one that still runs.
+            None if table.len() == 1 => usize::MAX,
             None => table.len().saturating_add(MAX_UNSEEN_STORED_MEMBERS),
         };
         stored.addresses.retain(|id, _| {

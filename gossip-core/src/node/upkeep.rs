@@ -147,6 +147,8 @@ impl Node {
 
     /// Starts exchanges with this round's peers.
     fn start_exchanges(&mut self) {
+        #[cfg(feature = "store")]
+        self.rotate_stored_members();
         let (all, node) = (self.fanout(), self.facts());
         let fanout = Fanout {
             all,

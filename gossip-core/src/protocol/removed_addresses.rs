@@ -12,7 +12,7 @@ use crate::base::identity::NodeId;
 
 /// The maximum number of addresses. A few suffice, since one member that responds brings the
 /// others.
-const MAX_REMOVED_ADDRESSES: usize = 32;
+pub(crate) const MAX_REMOVED_ADDRESSES: usize = 32;
 
 /// The most recently removed members with their addresses, oldest first and without duplicates.
 #[derive(Debug, Default)]

@@ -76,7 +76,10 @@ impl Map {
         let previous = self.changes.accepts(write.key).then(|| {
             let key = Key::new(write.key_text()).ok();
             let old = key_pos.ok().and_then(|key_pos| self.first_value(key_pos));
-            (key, old, write.stamp, write.is_reset())
+            let may_conflict = replaced.concurrent
+                && replaced.is_contested
+                && key_pos.is_ok_and(|it| self.can_conflict(self.writes.first(it), &write));
+            (key, old, write.stamp, may_conflict)
         });
         self.section_watches.mark(write.key);
         let watched = self.before_change(write.key);
@@ -100,9 +103,8 @@ impl Map {
         }
         self.append_applied(Applied::Write(slot));
         self.after_change(watched);
-        if let Some((Some(key), old, stamp, is_reset)) = previous {
+        if let Some((Some(key), old, stamp, may_conflict)) = previous {
             let first = key_pos.map_or(slot, |key_pos| self.writes.first(key_pos));
-            let may_conflict = replaced.concurrent && replaced.is_contested && !is_reset;
             self.queue_write_events(key, first, old, (origin, stamp), may_conflict);
         }
         Some(slot)

@@ -101,8 +101,8 @@ pub(super) struct Tracker {
     has_unresolved_name: bool,
     /// Whether the application has set seeds after the start.
     has_late_seeds: bool,
-    /// Whether the node calls members that it knows from its store.
-    has_stored_members: bool,
+    /// When the members that the node knows from its store have had time to answer.
+    stored_members_deadline: Option<Instant>,
     /// Whether a new seed list waits for its first lookups.
     is_looking_up: bool,
     /// The seed addresses that lead back to this node, although it advertises another one.
@@ -225,8 +225,9 @@ impl Local {
 
     /// Records whether the node calls members that it knows from its store.
     #[cfg(feature = "store")]
-    pub(crate) const fn set_stored_members(&mut self, has_any: bool) {
-        self.readiness.has_stored_members = has_any;
+    pub(crate) fn set_stored_members(&mut self, env: &Env, has_any: bool) {
+        let deadline = super::start_rule::end_of_wait(env);
+        self.readiness.stored_members_deadline = has_any.then_some(deadline);
     }
 
     /// Whether no seed can lead to a cluster that should get this node's data.
@@ -242,13 +243,20 @@ impl Local {
             || (tracker.was_ready && !tracker.has_late_seeds)
     }
 
-    /// Until when a seed or a stored member may still answer, if this node has not found its
-    /// cluster. A node with `bootstrap` or with late seeds is ready before that.
+    /// Until when a seed or a stored member may still answer, or a running cluster call, if this node
+    /// has not found its cluster. A node with `bootstrap` or with late seeds is ready before that.
     pub(super) fn expects_seeds_until(&self, env: &Env) -> Option<Instant> {
-        let tracker = &self.readiness;
-        let has_seeds =
-            tracker.is_looking_up || tracker.has_stored_members || tracker.has_other_seeds(env);
-        (tracker.answer_deadline).filter(|_| has_seeds && !tracker.has_peer_table)
+        let (tracker, search) = (&self.readiness, &self.joining.search);
+        if tracker.has_peer_table {
+            return None;
+        }
+        let has_seeds = tracker.is_looking_up || tracker.has_other_seeds(env);
+        let deadlines = [
+            tracker.answer_deadline.filter(|_| has_seeds),
+            tracker.stored_members_deadline,
+            search.ends_at().filter(|_| search.is_needed(env)),
+        ];
+        deadlines.into_iter().flatten().max()
     }
 
     /// Latches readiness, so that the failure of other members does not take this node out of

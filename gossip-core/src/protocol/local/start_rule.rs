@@ -20,6 +20,13 @@ use crate::model::member_log::attribute::Declared;
 /// Intervals in which the members of a running cluster miss a seed, look it up and call it.
 const CALL_INTERVALS: f64 = 3.0;
 
+/// The end of a wait for a running cluster that begins now. It outlasts a tolerated pause of the
+/// members.
+pub(super) fn end_of_wait(env: &Env) -> Instant {
+    let intervals = CALL_INTERVALS + env.config.acceptable_pause;
+    env.now + env.config.interval.mul_f64(intervals)
+}
+
 /// What a joining node knows about the cluster that it looks for.
 #[derive(Debug, Default)]
 pub(super) struct Search {
@@ -61,10 +68,8 @@ impl Search {
         self.has_found_cluster = true;
     }
 
-    /// Begins the wait, which outlasts a tolerated pause of the members that would call.
     pub(super) fn begin(&mut self, env: &Env) {
-        let intervals = CALL_INTERVALS + env.config.acceptable_pause;
-        self.ends_at = Some(env.now + env.config.interval.mul_f64(intervals));
+        self.ends_at = Some(end_of_wait(env));
     }
 
     /// Gives the wait up, because the node is alone and may not start a cluster alone.

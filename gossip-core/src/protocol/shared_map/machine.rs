@@ -137,13 +137,15 @@ impl SharedMap {
 /// Persistence.
 #[cfg(feature = "store")]
 impl SharedMap {
-    /// Loads the stored replica of a node whose cluster had `members` members.
+    /// Loads the stored replica of a node whose cluster had at most `peak` members.
     pub(crate) fn restore(
         &mut self,
         stored: StoredReplica,
-        members: usize,
+        members: Vec<NodeId>,
+        peak: usize,
     ) -> Result<(), RestoreError> {
-        self.reclaim.restore(members);
+        self.reclaim.restore(peak);
+        self.reclaim.expiry_grace.restore(members);
         self.map.restore(stored)
     }
 

@@ -113,6 +113,16 @@ impl Map {
         })
     }
 
+    /// Whether a new write can be a party to a conflict. Another one would only repeat that of the
+    /// key's earlier writes.
+    pub(in crate::model::replica) fn can_conflict(
+        &self,
+        first: WriteSlot,
+        write: &Write<'_>,
+    ) -> bool {
+        !write.is_reset() && !self.had_expired_before_rival(first, write)
+    }
+
     /// Whether a value had expired when a later write of its key was made. That writer may have
     /// collected the value, and so could not name it in its context.
     fn had_expired_before_rival(&self, first: WriteSlot, write: &Write<'_>) -> bool {

@@ -66,7 +66,7 @@ impl Map {
                 may_conflict: false,
             });
             change.cause = cause.max(change.cause);
-            change.may_conflict |= effect == Effect::Inserts && !write.is_reset();
+            change.may_conflict |= effect == Effect::Inserts && self.can_conflict(first, &write);
         }
     }
 

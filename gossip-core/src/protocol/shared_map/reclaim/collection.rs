@@ -104,7 +104,6 @@ impl Reclaim {
     #[cfg(feature = "store")]
     pub(crate) const fn restore(&mut self, members: usize) {
         self.peak_members = members;
-        self.expiry_grace.restore(members);
     }
 
     /// Returns the size of the cluster. If that is a new peak, the clocks that have confirmed an

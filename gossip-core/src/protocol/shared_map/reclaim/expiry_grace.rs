@@ -3,8 +3,10 @@
 //! Every replica that holds the value erases it by itself, so its tombstone serves only members that
 //! are away. It spares them the list of live versions, and it hides their older concurrent values.
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
+use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::context::{Env, Members};
 use crate::model::membership::{MemberState, Record};
@@ -18,20 +20,25 @@ const MAX_GRACE: Duration = Duration::from_hours(1);
 /// The time that a member may take to catch up after its return.
 const RETURN_INTERVALS: u32 = 300;
 
+/// The time in which a node finds out who is away, after it has synced or was paused for as long.
+const DETECTION_INTERVALS: u32 = 30;
+
 /// The grace period of erased values.
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryGrace {
     /// The last round in which a member was away.
     last_absence: Option<Instant>,
-    /// The size of the cluster before this node's restart, until it knows as many members again.
-    stored_members: usize,
+    /// The members in this node's store that it has not learned of since its restart.
+    unseen: Vec<NodeId>,
+    /// The first and the last round in which this node has watched the members without a break.
+    watched: Option<(Instant, Instant)>,
     current: Option<Duration>,
 }
 
 impl ExpiryGrace {
     #[cfg(feature = "store")]
-    pub(super) const fn restore(&mut self, members: usize) {
-        self.stored_members = members;
+    pub(crate) fn restore(&mut self, members: Vec<NodeId>) {
+        self.unseen = members;
     }
 
     /// `None` while this node may not know who is away.
@@ -47,18 +54,21 @@ impl ExpiryGrace {
     /// Extends the grace period while a member is away. When that began is unknown after a restart.
     /// O(members) unless all are live.
     pub(crate) fn on_round(&mut self, env: &Env, members: &Members, uptime: Duration) {
-        if members.table.len() >= self.stored_members || uptime >= MAX_GRACE {
-            self.stored_members = 0;
-        }
+        (self.unseen).retain(|id| uptime < MAX_GRACE && members.table.get(*id).is_none());
         // Nodes that restart together have no record of the members that they cannot reach.
-        if self.stored_members > 0 || is_any_away(env, members) {
+        if !self.unseen.is_empty() || is_any_away(env, members) {
             self.last_absence = Some(env.now);
         }
         self.last_absence
             .take_if(|at| env.now - *at > env.intervals(RETURN_INTERVALS));
-        self.current = Some(match self.last_absence {
-            Some(_) => MAX_GRACE,
-            None => env.intervals(MIN_GRACE_INTERVALS).min(MAX_GRACE),
+        let detection_time = env.intervals(DETECTION_INTERVALS);
+        let unbroken = (self.watched).filter(|(_, last)| env.now - *last < detection_time);
+        let first = unbroken.map_or(env.now, |(first, _)| first);
+        self.watched = Some((first, env.now));
+        let may_be_away = self.last_absence.is_some() || env.now - first < detection_time;
+        self.current = Some(match may_be_away {
+            true => MAX_GRACE,
+            false => env.intervals(MIN_GRACE_INTERVALS).min(MAX_GRACE),
         });
     }
 }
