@@ -239,6 +239,7 @@ fn a_dropped_datagram_is_logged_with_its_reason_and_source() {
     let own = own.find(|bytes| forge::body(bytes).starts_with(&own_id));
     let cases = [
         ("length", Level::WARN, vec![0]),
+        ("length", Level::DEBUG, b"gossip?".to_vec()),
         ("version", Level::WARN, flip(0)),
         (
             "flags",
@@ -438,5 +439,56 @@ fn a_send_error_is_logged() {
             (Level::WARN, "gossip::socket")
         );
         assert!(record.has("to", "[::1]:7946"));
+    });
+}
+
+#[test]
+fn a_refused_query_is_a_warning_unless_it_is_an_agents_own() {
+    capture(|| {
+        let (server, _) = spawn(config("refusing")).unwrap();
+        let mut asking = config("refusing");
+        asking.name = "asking".to_owned();
+        asking.node.seeds = vec![server.local_addr()];
+        let (client, _) = spawn(asking).unwrap();
+        for topic in ["gossip/since", "unserved"] {
+            let answer = client.request(server.id(), topic, "", 30 * SECOND);
+            assert_eq!(answer, Err(gossip_mio::RequestError::Refused));
+        }
+        let message = "refused a query because too many are open or its topic has no consumer";
+        assert!(wait_for("refusing", message).has("topic", "unserved"));
+    });
+}
+
+#[test]
+fn a_runtime_that_ends_while_a_handle_remains_logs_no_error() {
+    capture(|| {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_all().build().unwrap();
+        let _node = runtime
+            .block_on(gossip_net::tokio::spawn(config("static")))
+            .unwrap();
+        drop(runtime);
+        assert_eq!(wait_for("static", "stopped").level, Level::DEBUG);
+    });
+}
+
+#[test]
+fn a_store_at_another_address_is_logged() {
+    capture(|| {
+        let folder = tempfile::tempdir().unwrap();
+        let open = || Store::open(folder.path().join("node.redb"), Duration::ZERO).unwrap();
+        let (node, _) = restore(config("moved"), open()).unwrap();
+        let mut joining = config("moved");
+        joining.name = "peer".to_owned();
+        joining.node.seeds = vec![node.local_addr()];
+        let (peer, _) = spawn(joining).unwrap();
+        peer.wait_ready(60 * SECOND).unwrap();
+        node.leave_and_wait().unwrap();
+        let mut moved = config("moved");
+        moved.advertise = Some("127.0.0.2:7946".parse().unwrap());
+        let _node = restore(moved, open()).unwrap();
+        let message =
+            "the store may be a copy, so its members are not contacted; set seeds to rejoin them";
+        assert_eq!(wait_for("moved", message).level, Level::WARN);
     });
 }

@@ -55,7 +55,8 @@ fn a_draining_node_leaves_all_rings_and_refuses_requests_at_once() {
         assert_eq!(node.ring(MemberFilter::up()).len(), 2);
     }
     let outcome = cluster.block_on(12 * SECOND, server.leave_and_wait());
-    assert_eq!(outcome, Ok(HandOver::Complete));
+    // The ignored request has kept it draining.
+    assert_matches!(outcome, Err(gossip_net::LeaveError::Incomplete(it)) if it.answers && !it.map);
 }
 
 #[test]

@@ -148,6 +148,58 @@ fn a_node_without_seeds_hands_over_to_the_members_in_its_store() {
 }
 
 #[test]
+fn a_node_without_seeds_hands_over_to_a_member_that_is_paused_for_a_while() {
+    for has_store in [true, false] {
+        let options = Cluster::of(2).seeds([0]);
+        let mut cluster = match has_store {
+            true => options.disks(Durability::Synced).form(),
+            false => options.form(),
+        };
+        cluster.put(1, "other", "v");
+        cluster.pass(3 * SECOND);
+        cluster.pause(1);
+        cluster.restart(0);
+        cluster.put(0, "k0", "v");
+        cluster.leave(0);
+        cluster.pass(4500 * MILLI);
+        cluster.resume(1);
+        assert_eq!(finish(&mut cluster, 0).0, HandOver::Complete);
+        assert_eq!(keys(&cluster, 1, 1), 1);
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_node_without_seeds_finds_the_one_stored_member_that_has_not_left() {
+    const NODES: usize = 90;
+    let options = Cluster::of(NODES).seeds([0, 1]).each(|number, config| {
+        if number < 2 {
+            config.seeds.clear();
+        }
+    });
+    let mut cluster = options.disks(Durability::Synced).form();
+    (2..NODES).for_each(|job| cluster.leave(job));
+    cluster.pass(30 * SECOND);
+    // One start without contact must not delete that member either.
+    for is_reachable in [false, true, true, true, true] {
+        cluster.leave(0);
+        cluster.pass(30 * SECOND);
+        if !is_reachable {
+            cluster.cut_off([0]);
+        }
+        cluster.restart(0);
+        cluster.pass(5 * SECOND);
+        assert_eq!(cluster.status(0, 1).is_some(), is_reachable);
+        if !is_reachable {
+            cluster.crash(0);
+            cluster.heal();
+            cluster.start(0);
+            cluster.until(5 * SECOND, |it| it.status(0, 1).is_some());
+        }
+    }
+}
+
+#[test]
 #[ignore = "long"]
 fn nodes_that_all_leave_at_once_do_not_wait_for_each_other() {
     let mut cluster = Cluster::of(5).form();

@@ -25,7 +25,7 @@ pub struct Unconfirmed {
     pub map: bool,
     /// Unexpired broadcasts of this node.
     pub broadcasts: bool,
-    /// Answers to queries that could not be sent.
+    /// Answers that could not be sent, or that the handlers of calls had not given yet.
     pub answers: bool,
 }
 

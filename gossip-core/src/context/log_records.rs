@@ -13,6 +13,9 @@ use crate::api::event::{Event, JoinCause, UpCause};
 use crate::api::metrics::Dropped;
 use crate::base::logging::{Logger, escape, log, log_limited};
 
+/// The size of the datagram with which an agent tests the port of a silent seed. No frame is as short.
+const PORT_PROBE_BYTES: usize = 7;
+
 /// Logs a datagram if handling it raised a drop counter, so that no reason can be left out.
 pub(crate) fn log_drop(
     env: &Env,
@@ -27,7 +30,11 @@ pub(crate) fn log_drop(
     let counters = before.by_reason().into_iter().zip(after.by_reason());
     for ((reason, _), _) in counters.filter(|(before, after)| before != after) {
         // Restarts, upgrades and duplicated datagrams cause these in a healthy cluster.
-        if let "unknown" | "unrecognised" | "replayed" | "misdirected" | "own" = reason {
+        let is_normal = matches!(
+            reason,
+            "unknown" | "unrecognised" | "replayed" | "misdirected" | "own"
+        );
+        if is_normal || bytes == PORT_PROBE_BYTES {
             log!(debug, logger, "datagram", "dropped a datagram",
                 reason = reason, from = %from, bytes = bytes);
         } else {

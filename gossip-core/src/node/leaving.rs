@@ -70,6 +70,10 @@ impl Node {
         #[cfg(feature = "queries")]
         if let Some(departure) = self.local.departure_mut() {
             departure.has_unsent_answers = self.queries.responder.has_unsent_answers(self.env.now);
+            #[cfg(feature = "unstable-hosting")]
+            if self.queries.responder.owes_answers(self.env.now) {
+                departure.has_unsent_answers = true;
+            }
         }
         // The last marker must be pushed before the status, after which only that is pushed.
         #[cfg(feature = "broadcast-channel")]

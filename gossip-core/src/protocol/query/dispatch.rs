@@ -148,9 +148,12 @@ impl Queries {
             Handled::Ignored => FollowUp::None,
             Handled::Refused(reply) => {
                 if access == Access::Granted {
-                    log_limited!(warn, effects.logger, env.now, "message",
-                        "refused a query because too many are open or its topic has no consumer",
-                        peer = %id, topic = %topic);
+                    // Agents send their own queries to embedded nodes too.
+                    if !topic.as_str().starts_with("gossip/") {
+                        log_limited!(warn, effects.logger, env.now, "message",
+                            "refused a query because too many are open or its topic has no consumer",
+                            peer = %id, topic = %topic);
+                    }
                     count(&mut effects.metrics.questions_refused);
                 }
                 reply.map_or(FollowUp::None, FollowUp::Reply)

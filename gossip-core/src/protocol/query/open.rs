@@ -198,4 +198,13 @@ impl Open {
     pub(super) fn has_unexpired(&self, now: Instant) -> bool {
         self.deadlines.last().is_some_and(|(until, _)| now < *until)
     }
+
+    /// The requests that the application has, and whose requesters still wait. O(requests).
+    #[cfg(feature = "unstable-hosting")]
+    pub(super) fn awaited(&self, now: Instant) -> impl Iterator<Item = &OpenRequest> {
+        let all = self.requests.values().map(Box::as_ref);
+        all.filter(move |it| {
+            matches!(it.stage, Stage::Taken) && !it.is_cancelled && now < it.expiry
+        })
+    }
 }

@@ -45,6 +45,11 @@ pub(crate) struct Driver {
     pub(crate) has_segmentation_offload: bool,
 }
 
+/// The node has left because its event loop was dropped, although a handle remains.
+#[derive(Debug, thiserror::Error)]
+#[error("the node's event loop was dropped")]
+pub(super) struct LoopDropped;
+
 /// What the event loop does after a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -280,7 +285,10 @@ impl Driver {
                 error = ?error);
         }
         match &state.phase {
-            Phase::Ended(Some(error)) => {
+            // That is how a program ends that keeps a handle in a `static`.
+            Phase::Ended(Some(error))
+                if !error.get_ref().is_some_and(|it| it.is::<LoopDropped>()) =>
+            {
                 log!(error, logger, "socket", "the event loop failed", error = %error);
             }
             _ => log!(debug, logger, "socket", "stopped"),

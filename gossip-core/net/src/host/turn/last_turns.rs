@@ -10,7 +10,7 @@ use std::{io, thread};
 
 use gossip_core::hosting::{HostedLifecycle, Patience};
 
-use super::driver::Next;
+use super::driver::{LoopDropped, Next};
 use super::pump::Pump;
 use crate::host::owner::{DROP_TIMEOUT, FLUSH_TIMEOUT, HAND_OVER_TIMEOUT};
 use crate::host::state::State;
@@ -106,7 +106,7 @@ impl Departure {
         let Self { pump, outcome, .. } = self;
         match outcome {
             Some(Ok(Ok(()))) if pump.driver.host.lock().has_owner => {
-                pump.finish(Err(io::Error::other("the node's event loop was dropped")));
+                pump.finish(Err(io::Error::other(LoopDropped)));
             }
             Some(Ok(outcome)) => pump.finish(outcome),
             Some(Err(_)) | None => drop(pump),

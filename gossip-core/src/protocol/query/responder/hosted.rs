@@ -12,6 +12,7 @@ use crate::context::{Effects, Env};
 use crate::protocol::query::finished::{Outcome, Signature};
 use crate::protocol::query::incoming::{Access, QueryRequest, Reply};
 use crate::protocol::trust::Source;
+use crate::wire::request::Wanted;
 
 /// For this many intervals after it has served a request, a node expects further ones.
 const SERVING_INTERVALS: u32 = 60;
@@ -100,6 +101,13 @@ impl Responder {
             }
         }
         refusals
+    }
+
+    /// Whether a handler of a claimed topic still owes the answer to a call. A query to several
+    /// members need not be answered.
+    pub(crate) fn owes_answers(&self, now: Instant) -> bool {
+        (self.open.awaited(now))
+            .any(|it| it.wanted != Wanted::SmallAnswer && self.topics.is_claimed(&it.topic))
     }
 
     /// Whether callers may not know yet of the leave that `began` then. They need refusals to turn to
