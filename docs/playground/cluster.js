@@ -38,8 +38,8 @@ class Cluster {
   }
 
   look() {
-    this.hosts = this.table("hosts", 5).map(([process, value, suspected, down, bytes]) =>
-      ({ process, value, suspected, down, bytes }));
+    this.hosts = this.table("hosts", 6).map(([process, value, suspected, down, bytes, hasLatest]) =>
+      ({ process, value, suspected, down, bytes, hasLatest }));
     for (const [from, to, sent, arrives, kind, isNews] of this.table("sent", 6)) {
       const isLost = arrives < 0;
       // A lost one is drawn for as long as others take.
@@ -50,7 +50,8 @@ class Cluster {
     this.running = this.hosts.filter(host => host.process !== OFF);
     const { latest } = this;
     if (!latest) return;
-    latest.known = this.running.filter(host => host.value === latest.value).length;
+    // A node that has never had the value reads nothing too, although it lacks the delete.
+    latest.known = this.running.filter(host => host.hasLatest && host.value === latest.value).length;
     if (latest.isKnown) return;
     latest.isKnown = latest.known === this.running.length;
     latest.took = this.time - latest.at;
@@ -93,7 +94,7 @@ class Cluster {
     return true;
   }
 
-  // A write is tracked by its value, so it needs a value that no node has.
+  // A write is shown by its colour, so it needs one that no node has.
   isUnused(value) {
     return this.hosts.every(host => host.value !== value);
   }

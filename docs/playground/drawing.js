@@ -71,7 +71,8 @@ function drawFlights(pen, cluster, point, speed) {
       const end = on(share / 2);
       stroke(pen, paint.down, 1.2, 0.6 * fresh, [[on(share / 4), end], ...(share < 1 ? [] : cross(end, 3))]);
     } else if (isNews) {
-      stroke(pen, paint.values[cluster.latest?.value || 1], 2.5, fresh, [[a, on(share)]]);
+      const isDelete = cluster.latest?.value === 0;
+      stroke(pen, isDelete ? paint.text : paint.values[cluster.latest?.value ?? 1], 2.5, fresh, [[a, on(share)]]);
     } else if ([PING, PONG, PROBE].includes(kind)) {
       stroke(pen, paint.doubt, 1.5, fresh, [[a, on(share)]]);
     } else if (share < 1) {

@@ -91,6 +91,11 @@ function judge() {
   else say("The outcome differed. Replay the scene without intervening.", "fails");
 }
 
+// The outcome of a scene may no longer hold once the reader has intervened.
+function withdrawOutcome() {
+  if (at("now").className === "holds") say("");
+}
+
 function runTo(time) {
   for (const cluster of state.clusters) {
     cluster.run(time);
@@ -138,7 +143,7 @@ function setText(element, text) {
 function captionOf(cluster) {
   const { latest, running } = cluster;
   if (!latest) return "No writes yet";
-  const what = latest.value ? `have “${COLOURS[latest.value]}”` : "have nothing";
+  const what = latest.value ? `have “${COLOURS[latest.value]}”` : "have the delete";
   const count = `${latest.known} of ${running.length} ${what}`;
   // Its holders were killed, or a concurrent write has won: there is no spread to measure.
   if (!latest.known) return count;
@@ -244,10 +249,14 @@ async function begin() {
   for (const [id, act] of Object.entries(ACTIONS)) {
     at(id).addEventListener("click", () => {
       act();
+      if (id !== "stop") withdrawOutcome();
       describe();
     });
   }
-  at("loss").addEventListener("input", () => each(cluster => cluster.calls.lose(at("loss").value / 100))());
+  at("loss").addEventListener("input", () => {
+    each(cluster => cluster.calls.lose(at("loss").value / 100))();
+    withdrawOutcome();
+  });
   at("speed").addEventListener("change", () => { state.speed = Number(at("speed").value); });
   for (const id of ["nodes", "way", "seed"]) {
     at(id).addEventListener("change", () => play({

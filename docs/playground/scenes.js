@@ -21,15 +21,15 @@ const SCENES = [
   },
   {
     // A neighbour needs some heartbeats to know how regular they are.
-    name: "Phi", nodes: 24, ways: [3], seed: 1, speed: 1, chosen: 5, named: [5], forms: 25000,
+    name: "Phi", nodes: 24, ways: [3], seed: 1, speed: 1, chosen: 5, named: [5], forms: 40000,
     text: "Eight neighbours monitor the heartbeats of node 6. Phi measures how improbable its silence is. " +
-      "A short pause is tolerated. At phi 6 the neighbours ping the node, and at phi 8 they vote against it.",
+      "It stays at 0 for the first 3.5 seconds. At phi 6 the neighbours ping the node, and at phi 8 they vote against it.",
     steps: [
-      [500, "Node 6 pauses for two seconds.", cluster => cluster.setProcess(5, PAUSED)],
-      [2700, "Node 6 resumes, and phi falls to 0.", cluster => cluster.setProcess(5, RUNNING)],
-      [7000, "Node 6 is killed.", cluster => cluster.setProcess(5, OFF)],
+      [500, "Node 6 pauses for four seconds, and phi begins to rise.", cluster => cluster.setProcess(5, PAUSED)],
+      [4600, "Node 6 resumes, and phi falls to 0.", cluster => cluster.setProcess(5, RUNNING)],
+      [8000, "Node 6 is killed.", cluster => cluster.setProcess(5, OFF)],
     ],
-    ends: 15000,
+    ends: 19000,
     holds: cluster => all(cluster, (host, at) => host.down === (at === 5 ? 23 : 0)),
     outcome: () => "The neighbours have voted, and all 23 other nodes have marked node 6 down.",
   },

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use conformance::sim::network::{Delay, Effect, Fault, FaultId, Scope};
 use conformance::sim::{Action, Doubt, Host, HostId, HostSet, Time, World};
+use gossip_core::replica::Origin;
 use gossip_core::{Command, Config, Dissemination, Key, Mode, Name, Node, NodeId, Value};
 
 /// The key of the shared map that all nodes read and write.
@@ -35,6 +36,8 @@ pub(crate) enum Way {
 pub(crate) struct Cluster {
     world: World,
     key: Key,
+    /// The log and the version of the latest write.
+    latest: Option<(Origin, u64)>,
     /// One row per datagram sent since the page last fetched them.
     sent: Vec<f64>,
 }
@@ -70,6 +73,7 @@ impl Cluster {
         Self {
             world,
             key: Key::new(KEY).expect("a valid key"),
+            latest: None,
             sent: Vec::new(),
         }
     }
@@ -138,6 +142,9 @@ impl Cluster {
         if let Some(id) = self.host(host).map(Host::id) {
             self.act(Action::Command(id, command));
         }
+        if let Some(map) = self.host(host).and_then(Host::node).map(Node::map) {
+            self.latest = Some((map.own(), map.frontier(map.own())));
+        }
     }
 
     fn set(&mut self, id: FaultId, scope: Scope, effect: Effect) {
@@ -175,7 +182,8 @@ impl Cluster {
     /// 2. the value that it reads, or 0;
     /// 3. how many other nodes suspect it;
     /// 4. how many other nodes have marked it down;
-    /// 5. the bytes that it has sent.
+    /// 5. the bytes that it has sent;
+    /// 6. whether it has received the latest write.
     pub(crate) fn hosts(&self) -> Vec<f64> {
         let hosts = self.world.hosts();
         let running = hosts.iter().filter(|host| host.runs());
@@ -199,7 +207,10 @@ impl Cluster {
             let value = read.and_then(|reading| reading.value.first()).copied();
             let [suspect, down] = against.get(&host.node_id()).copied().unwrap_or_default();
             let bytes = u32::try_from(host.traffic().bytes_out).unwrap_or(u32::MAX);
-            [process, u32::from(value.unwrap_or(0)), suspect, down, bytes].map(f64::from)
+            let has_latest = (host.node().zip(self.latest))
+                .is_some_and(|(node, (log, version))| node.map().frontier(log) >= version);
+            let value = u32::from(value.unwrap_or(0));
+            [process, value, suspect, down, bytes, u32::from(has_latest)].map(f64::from)
         };
         hosts.iter().flat_map(row).collect()
     }

@@ -332,6 +332,30 @@ fn the_page_marks_a_key_with_siblings() {
 
 #[test]
 #[ignore = "requires chromium"]
+fn a_right_to_left_key_stands_before_its_value() {
+    let (a, address) = readable("a", &["--dev", "--set", "מפתח=4217"]);
+    let browser = &mut open(address);
+    let size = json!({ "width": 1280, "height": 800, "deviceScaleFactor": 1, "mobile": false });
+    browser.order("Emulation.setDeviceMetricsOverride", size);
+    run(&a, "put מפתח=4217");
+    let left_edge = "(id, text) => {
+        const nodes = document.createNodeIterator(at(id), NodeFilter.SHOW_TEXT);
+        let node;
+        do node = nodes.nextNode(); while (!node.data.includes(text));
+        const range = new Range();
+        range.setStart(node, node.data.indexOf(text));
+        range.setEnd(node, range.startOffset + text.length);
+        return range.getBoundingClientRect().left;
+    }";
+    for id in ["members", "events"] {
+        shows(browser, id, "4217");
+        let order = format!("(left => left('{id}', 'מפתח') < left('{id}', '4217'))({left_edge})");
+        assert_eq!(browser.evaluate(&order), true, "{id}");
+    }
+}
+
+#[test]
+#[ignore = "requires chromium"]
 fn a_phone_shows_a_whole_value() {
     let (a, address) = readable("a", &["--dev"]);
     let browser = &mut open(address);
@@ -344,6 +368,7 @@ fn a_phone_shows_a_whole_value() {
         "value.clientWidth > 300",
         "value.scrollHeight === value.clientHeight",
         "document.documentElement.scrollWidth <= 390",
+        "at('members').querySelector('button').offsetWidth >= 44",
     ] {
         assert_eq!(browser.evaluate(layout), true, "{layout}");
     }

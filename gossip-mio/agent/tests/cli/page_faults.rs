@@ -165,6 +165,25 @@ fn the_event_list_resumes_after_the_network_drops_its_traffic() {
 
 #[test]
 #[ignore = "requires chromium"]
+fn a_hidden_tab_and_an_open_dialog_say_when_they_are_stale() {
+    let (a, address) = readable("a", &["--dev"]);
+    let browser = &mut open(address);
+    for (is_hidden, title) in [(false, "a"), (true, "Stale, a"), (false, "a")] {
+        browser.wait_for("typeof follow === 'function'");
+        browser.evaluate(&format!(
+            "Object.defineProperty(document, 'hidden', {{ value: {is_hidden}, configurable: true }});
+             document.dispatchEvent(new Event('visibilitychange'))"
+        ));
+        browser.wait_for(&format!("document.title === '{title} · gossip'"));
+    }
+    click(browser, "#members button");
+    shows(browser, "about", "Statusup");
+    drop(a);
+    shows(browser, "about", "StatusStale");
+}
+
+#[test]
+#[ignore = "requires chromium"]
 fn a_refused_event_stream_is_not_shown_as_empty() {
     let (_a, address) = readable("a", &["--dev", "--http-max-streams=0"]);
     let browser = &mut open(address);

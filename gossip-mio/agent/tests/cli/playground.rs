@@ -114,7 +114,69 @@ fn only_writes_and_deletes_that_a_node_made_are_counted() {
     assert_shows(&mut browser, "controls", "A paused node cannot write");
     assert_eq!(browser.evaluate("at('delete').disabled"), true);
     act(&mut browser, "press('pause', 'delete'); wait(3000)");
-    assert_shows(&mut browser, "rings", "24 of 24 have nothing");
+    assert_shows(&mut browser, "rings", "24 of 24 have the delete");
+}
+
+#[test]
+#[ignore = "requires chromium, playground"]
+fn the_scene_on_phi_draws_what_its_captions_say() {
+    let mut browser = open_stopped("SCENES[1]");
+    let script = r"
+        const [pause, resume, kill] = SCENES[1].steps.map(([time]) => state.formed + time);
+        wait(SCENES[1].ends);
+        const peak = (from, to) => Math.max(...state.samples
+            .filter(({ time }) => time >= from && time < to)
+            .flatMap(({ phi }) => Object.values(phi)));
+    ";
+    act(&mut browser, script);
+    for claim in [
+        "Object.keys(state.samples[0].phi).length === 8",
+        "peak(pause, pause + 2500) < 0.1",
+        "peak(pause, resume) > 2 && peak(pause, kill) < 6",
+        "peak(resume + 1100, kill) < 0.1",
+        "peak(kill, Infinity) >= 8",
+    ] {
+        assert_eq!(browser.evaluate(claim), true, "{claim}");
+    }
+}
+
+#[test]
+#[ignore = "requires chromium, playground"]
+fn a_delete_counts_only_where_it_has_arrived_and_has_its_own_colour() {
+    let mut browser = open_stopped("FREE");
+    act(&mut browser, "press('split', 'write'); wait(3000)");
+    act(&mut browser, "press('delete'); wait(60)");
+    let script = "
+        const colours = [], original = stroke;
+        stroke = (pen, colour, width) => width === 2.5 && colours.push(colour);
+        draw();
+        stroke = original;
+    ";
+    act(&mut browser, script);
+    let has_own_colour = "colours.includes(paint.text) && !colours.includes(paint.values[1])";
+    assert_eq!(browser.evaluate(has_own_colour), true);
+    act(&mut browser, "wait(3000)");
+    assert_shows(&mut browser, "rings", "12 of 24 have the delete");
+}
+
+#[test]
+#[ignore = "requires chromium, playground"]
+fn the_outcome_of_a_scene_goes_when_the_reader_intervenes() {
+    let mut browser = open_stopped("SCENES[2]");
+    act(&mut browser, "wait(SCENES[2].ends)");
+    assert_shows(&mut browser, "now", "All 24 nodes are up again");
+    act(&mut browser, "press('split')");
+    assert_eq!(browser.evaluate("at('now').textContent"), "");
+}
+
+#[test]
+#[ignore = "requires chromium, playground"]
+fn a_laptop_shows_the_whole_chart_of_phi() {
+    let mut browser = open_stopped("SCENES[1]");
+    let laptop = json!({ "width": 1280, "height": 800, "deviceScaleFactor": 1, "mobile": false });
+    browser.order("Emulation.setDeviceMetricsOverride", laptop);
+    let bottom = browser.evaluate("at('phi').getBoundingClientRect().bottom");
+    assert!(bottom.as_f64().unwrap() <= 800.0, "{bottom}");
 }
 
 #[test]

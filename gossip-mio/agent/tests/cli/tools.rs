@@ -114,3 +114,18 @@ fn the_demo_completes_every_step_and_prints_a_summary() {
         |key| (lines.iter()).any(|it| it["event"] == "map_conflict" && it["key"] == key);
     assert!(has_conflict("X") && has_conflict("Y"), "{text}");
 }
+
+#[test]
+#[ignore = "long"]
+fn the_demo_prints_phi_only_once_it_has_risen() {
+    let demo = output(&["demo", "--nodes", "4", "--interval", "200ms"]);
+    let text = String::from_utf8(demo.stdout).unwrap();
+    let lines: Vec<_> = text.lines().filter(|it| it.contains("phi of")).collect();
+    assert!(!lines.is_empty(), "{text}");
+    for line in lines {
+        assert!(
+            line.split_once("phi of").unwrap().1.matches(" 0.0").count() < 3,
+            "{text}"
+        );
+    }
+}

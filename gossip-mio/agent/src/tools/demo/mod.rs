@@ -222,15 +222,12 @@ impl Demo {
         victim.handle.shutdown();
         let killed = format!("{CRASHING_NODE} is killed");
         self.story.print_message(Tone::Bad, killed)?;
-        let took = self.wait(begun, limit, StepMonitor::Phi(victim.id), |peer| {
-            peer.status_of(victim.id) == Some(Status::Down)
-        })?;
-        if let (Some(_), Some((observer, heartbeats))) = (took, detector) {
-            let threshold = Config::new(&observer, victim.address).node.phi_convict;
-            self.story
-                .explain_verdict(&observer, heartbeats, threshold)?;
+        if let Some((observer, heartbeats)) = detector {
+            self.story.explain_detector(&observer, heartbeats)?;
         }
-        Ok(took)
+        self.wait(begun, limit, StepMonitor::Phi(victim.id), |peer| {
+            peer.status_of(victim.id) == Some(Status::Down)
+        })
     }
 
     /// Writes to the shared map, kills all nodes and restarts them.

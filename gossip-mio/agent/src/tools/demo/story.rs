@@ -121,27 +121,18 @@ impl Story {
         self.report.text(&Tone::Strong.paint(heading))
     }
 
-    /// Explains why a node can be marked down before its phi has reached `threshold`.
-    pub(super) fn explain_verdict(
+    /// Prints after how much silence an observer acts.
+    pub(super) fn explain_detector(
         &mut self,
         observer: &str,
         heartbeats: Heartbeats,
-        threshold: f64,
     ) -> io::Result<()> {
-        if !self.is_text() {
-            return Ok(());
-        }
-        let silence = heartbeats.convict_after.as_secs_f64();
-        for line in [
-            "A member is down once most of its observers have voted against it.".to_owned(),
-            format!("An observer votes at phi {threshold}, or when an upper bound on silence"),
-            "is reached. Phi rises slowly while there are few heartbeat samples,".to_owned(),
-            format!("so in a new cluster the verdict can come below phi {threshold}."),
-            format!("For {observer}, a vote was due after {silence:.1} s without a heartbeat."),
-        ] {
-            self.report.text(&format!("           {line}"))?;
-        }
-        Ok(())
+        let suspect = heartbeats.suspect_after.as_secs_f64();
+        let convict = heartbeats.convict_after.as_secs_f64();
+        let sentence = format!(
+            "{observer} tolerates a pause: it suspects after {suspect:.1} s, and votes after {convict:.1} s"
+        );
+        self.print_message(Tone::Plain, sentence)
     }
 
     /// Prints a sentence about one node, unless the cluster is too large to list it.
@@ -297,6 +288,8 @@ impl Story {
             let mut rows = vec![Tone::Strong.paint(head)];
             rows.extend(shown.map(row));
             self.report.draw(&rows)
+        } else if levels.iter().filter_map(|it| it.phi).all(|phi| phi < 0.1) {
+            Ok(())
         } else {
             let shown: Vec<_> = shown
                 .map(|level| format!("{} {}", level.observer, phi(level.phi).trim_start()))
