@@ -441,12 +441,12 @@ fn an_expired_winner_hides_an_older_value_throughout_a_heal() {
     }
 }
 
-fn put_lease(cluster: &mut Cluster, writer: usize) {
+fn put_lease(cluster: &mut Cluster, writer: usize, ttl: Duration) {
     let put = Command::Put {
         key: key("lease"),
         value: value("held"),
         policy: Policy::LastWriteWins,
-        lifetime: Some(5 * SECOND),
+        lifetime: Some(ttl),
     };
     cluster.command(writer, put);
     cluster.pass(SECOND);
@@ -469,10 +469,23 @@ fn an_expired_winner_is_kept_until_its_holder_knows_who_is_away() {
     cluster.cut_off([0]);
     cluster.put(2, "lease", "older");
     cluster.pass(SECOND);
-    put_lease(&mut cluster, 0);
+    put_lease(&mut cluster, 0, 5 * SECOND);
     cluster.pause(0);
     cluster.pass(80 * SECOND);
     cluster.resume(0);
+    cluster.pass(MINUTE);
+    assert_heal_shows_no_value(cluster);
+
+    // The majority sleeps, which stops its monotonic clocks.
+    let mut cluster = Cluster::of(3).form();
+    cluster.pass(MINUTE);
+    cluster.cut_off([2]);
+    cluster.put(2, "lease", "older");
+    cluster.pass(SECOND);
+    put_lease(&mut cluster, 0, SECOND / 2);
+    (0..2).for_each(|it| cluster.sleep(it));
+    cluster.pass(80 * SECOND);
+    (0..2).for_each(|it| cluster.resume(it));
     cluster.pass(MINUTE);
     assert_heal_shows_no_value(cluster);
 
@@ -482,7 +495,7 @@ fn an_expired_winner_is_kept_until_its_holder_knows_who_is_away() {
     cluster.cut_off([1, 3, 5]);
     cluster.put(3, "lease", "older");
     cluster.pass(MINUTE);
-    put_lease(&mut cluster, 2);
+    put_lease(&mut cluster, 2, 5 * SECOND);
     cluster.pass(2 * MINUTE);
     cluster.start(6);
     cluster.pass(MINUTE);
@@ -500,7 +513,7 @@ fn a_newcomer_does_not_stand_in_for_a_stored_member_that_is_away() {
     cluster.pass(30 * SECOND);
     cluster.start(3);
     cluster.pass(30 * SECOND);
-    put_lease(&mut cluster, 0);
+    put_lease(&mut cluster, 0, 5 * SECOND);
     cluster.pass(7 * MINUTE);
     cluster.heal();
     cluster.pass(MINUTE);
@@ -511,7 +524,7 @@ fn a_newcomer_does_not_stand_in_for_a_stored_member_that_is_away() {
 fn a_value_that_arrives_expired_repeats_no_conflict() {
     let mut cluster = Cluster::of(3).form();
     cluster.cut_off([2]);
-    put_lease(&mut cluster, 2);
+    put_lease(&mut cluster, 2, 5 * SECOND);
     cluster.pass(20 * SECOND);
     (0..2).for_each(|it| cluster.put(it, "lease", it.to_string()));
     cluster.pass(10 * SECOND);
@@ -520,6 +533,33 @@ fn a_value_that_arrives_expired_repeats_no_conflict() {
     let events = cluster.events().iter().filter(|it| it.by == 0);
     let conflicts = events.filter(|it| matches!(it.event, Event::Conflict { .. }));
     assert_eq!(conflicts.count(), 1);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_covering_tombstone_repeats_no_conflict() {
+    for seed in 1..=150 {
+        let mut cluster = Cluster::of(3).seed(seed).form();
+        (0..2).for_each(|it| cluster.isolate([it]));
+        cluster.put(0, "lease", "older");
+        for writer in 1..3 {
+            cluster.pass(4 * SECOND);
+            put_lease(&mut cluster, writer, SECOND);
+        }
+        cluster.pass(15 * SECOND);
+        cluster.heal();
+        cluster.pass(30 * SECOND);
+        for node in 0..3 {
+            let own = cluster.events().iter().filter(|it| it.by == node);
+            let events = own.map(|it| &it.event);
+            let conflicts =
+                Vec::from_iter(events.filter(|it| matches!(it, Event::Conflict { .. })));
+            assert!(
+                conflicts.array_windows().all(|[a, b]| a != b),
+                "seed {seed}"
+            );
+        }
+    }
 }
 
 #[test]

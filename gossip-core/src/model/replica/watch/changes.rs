@@ -120,7 +120,7 @@ impl Map {
         first: WriteSlot,
         write: &Write<'_>,
     ) -> bool {
-        !write.is_reset() && !self.had_expired_before_rival(first, write)
+        !write.is_reset() && !is_covering(write) && !self.had_expired_before_rival(first, write)
     }
 
     /// Whether a value had expired when a later write of its key was made. That writer may have

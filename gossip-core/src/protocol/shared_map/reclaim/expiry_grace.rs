@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::base::identity::NodeId;
-use crate::base::time::Instant;
+use crate::base::time::{Instant, UnixTime};
 use crate::context::{Env, Members};
 use crate::model::membership::{MemberState, Record};
 
@@ -20,8 +20,12 @@ const MAX_GRACE: Duration = Duration::from_hours(1);
 /// The time that a member may take to catch up after its return.
 const RETURN_INTERVALS: u32 = 300;
 
-/// The time in which a node finds out who is away, after it has synced or was paused for as long.
+/// The time in which a node finds out who is away, after its sync or a break.
 const DETECTION_INTERVALS: u32 = 30;
+
+/// A longer time between two rounds is a break. The wall clock measures it, because tombstones also
+/// age while the host sleeps.
+const MAX_ROUND_GAP_INTERVALS: u32 = 3;
 
 /// The grace period of erased values.
 #[derive(Debug, Default)]
@@ -31,7 +35,7 @@ pub(crate) struct ExpiryGrace {
     /// The members in this node's store that it has not learned of since its restart.
     unseen: Vec<NodeId>,
     /// The first and the last round in which this node has watched the members without a break.
-    watched: Option<(Instant, Instant)>,
+    watched: Option<(Instant, UnixTime)>,
     current: Option<Duration>,
 }
 
@@ -62,9 +66,11 @@ impl ExpiryGrace {
         self.last_absence
             .take_if(|at| env.now - *at > env.intervals(RETURN_INTERVALS));
         let detection_time = env.intervals(DETECTION_INTERVALS);
-        let unbroken = (self.watched).filter(|(_, last)| env.now - *last < detection_time);
+        let wall = env.clock.wall(env.now);
+        let max_gap = env.intervals(MAX_ROUND_GAP_INTERVALS);
+        let unbroken = (self.watched).filter(|(_, last)| wall <= last.saturating_add(max_gap));
         let first = unbroken.map_or(env.now, |(first, _)| first);
-        self.watched = Some((first, env.now));
+        self.watched = Some((first, wall));
         let may_be_away = self.last_absence.is_some() || env.now - first < detection_time;
         self.current = Some(match may_be_away {
             true => MAX_GRACE,
