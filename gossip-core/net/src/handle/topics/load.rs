@@ -5,8 +5,8 @@
 //! expires. The server then takes only as many requests as its handlers finish in five eighths of
 //! the timeout, and leaves the others in the node.
 //!
-//! A limit begins once most handlers are late and take ever longer, or nearly all are late. A backend
-//! that hangs makes its handlers late too, but by a constant time, and a limit would only refuse the
+//! A limit begins once most handlers are late as in a queue: by little at first, and then by ever
+//! more. A backend that hangs makes them much later at once, and a limit would only refuse the
 //! requests that do not need it.
 //!
 //! The limit rises slowly, or as fast as the handlers do, and is set anew whenever most are late. It
@@ -32,8 +32,6 @@ const LIMIT_PER_RISE: usize = 128;
 /// Earlier periods are judged too until this many handlers have finished, or a few late ones would
 /// often be the majority.
 const MIN_JUDGED_HANDLERS: usize = 32;
-/// Nearly all handlers are late if fewer than one in this many is in time.
-const HANDLERS_PER_TIMELY_ONE: usize = 16;
 /// A limit has room for a handler and for its call of the same topic.
 const MIN_HANDLER_LIMIT: usize = 2;
 /// Fewer handlers than this are no backlog.
@@ -191,20 +189,15 @@ impl Load {
         late > finished / 2
     }
 
-    /// This shows an overload of handlers that stop at their deadline.
-    fn are_nearly_all_late(&self) -> bool {
-        let finished: usize = self.periods.iter().map(|it| it.finished).sum();
-        let late: usize = self.periods.iter().map(|it| it.late).sum();
-        finished.saturating_sub(late) < finished.div_ceil(HANDLERS_PER_TIMELY_ONE)
-    }
-
-    /// Whether the late handlers take longer than when they became the majority, as in a queue.
-    fn is_lateness_growing(&mut self) -> bool {
+    /// Whether the late handlers have only just missed the timeout, or take a whole timeout longer
+    /// than when they became the majority.
+    fn is_lateness_like_a_queue(&mut self) -> bool {
         let Some(lateness) = self.last_timeout().filter_map(|it| it.lateness).min() else {
             return false;
         };
         let first = *self.first_lateness.get_or_insert(lateness);
-        lateness > first.saturating_add(self.period_length())
+        lateness < self.timeout.saturating_add(part(self.timeout, 2))
+            || lateness > first.saturating_add(self.timeout)
     }
 
     fn is_overloaded(&mut self) -> bool {
@@ -212,8 +205,8 @@ impl Load {
             self.first_lateness = None;
             return false;
         }
-        let is_growing = self.is_lateness_growing();
-        self.limit.is_some() || (self.has_backlog() && (is_growing || self.are_nearly_all_late()))
+        let is_queue = self.is_lateness_like_a_queue();
+        self.limit.is_some() || (self.has_backlog() && is_queue)
     }
 
     /// Without a backlog, the finished handlers show the demand and not the capacity.
