@@ -10,7 +10,6 @@ use std::time::Duration;
 use conformance::service::{Simulation, Spawner};
 use conformance::testkit::{MILLI, SECOND};
 use futures_lite::StreamExt;
-use futures_lite::future::zip;
 use gossip_core::MAX_QUERIES;
 use gossip_net::{Handle, Placement, RequestError, Value};
 
@@ -193,7 +192,13 @@ fn two_of_three_backends_that_hang_delay_no_call_of_the_third() {
             .hash_one(number)
             .is_multiple_of(3)
     }
-    let mut cluster = waiting_tasks(|number| if is_healthy(number) { 20 } else { 3000 });
+    let mut cluster = waiting_tasks(|number| {
+        if is_healthy(number) {
+            20
+        } else {
+            2000 + number * 7919 % 2000
+        }
+    });
     for call in offer_load(&mut cluster, 12_000, 10 * MILLI) {
         assert_eq!(call.result.is_ok(), is_healthy(call.number), "{call:?}");
     }
@@ -218,17 +223,55 @@ fn cache_hits_do_not_hide_the_overload_of_a_pool() {
 }
 
 #[test]
+#[ignore = "long"]
+fn a_pool_that_is_overloaded_after_a_stall_becomes_useful() {
+    let mut cluster = settle(Simulation::of(2).start(|_| async {}));
+    let node = cluster.handle(0);
+    cluster.spawn(0, async move {
+        let mut server = node.serve("work").unwrap();
+        let mut free_at = node.now() + 3 * SECOND;
+        while let Some(request) = server.next().await {
+            free_at = free_at.max(node.now()) + 20 * MILLI;
+            let (node, wait) = (node.clone(), free_at - node.now());
+            Spawner::current().spawn(async move {
+                node.sleep(wait).await.unwrap();
+                request.reply("done");
+            });
+        }
+    });
+    let ended = offer_load(&mut cluster, 8000, 10 * MILLI);
+    let answered = ended.iter().filter(|it| it.result.is_ok()).count();
+    assert!(4 * answered >= ended.len(), "{answered} of {}", ended.len());
+}
+
+#[test]
 fn a_leave_reports_a_call_that_its_handler_has_not_answered() {
-    for millis in [9000, 12_000] {
-        let mut cluster = waiting_tasks(|number| number);
-        let (server, client) = (cluster.handle(0), cluster.handle(1));
-        let call = client.call("work", "", numbered(millis, 4), 30 * SECOND);
-        let leave = async {
-            server.sleep(100 * MILLI).await.unwrap();
-            server.leave_and_wait().await
-        };
-        let (answer, left) = cluster.block_on(30 * SECOND, zip(call, leave));
-        assert_eq!([answer.is_ok(), left.is_ok()], [millis < 10_000; 2]);
+    for (millis, is_caller_gone) in [
+        (9000, false),
+        (10_200, false),
+        (12_000, false),
+        (12_000, true),
+    ] {
+        let mut cluster = settle(Simulation::of(2).start(|_| async {}));
+        let (node, client) = (cluster.handle(0), cluster.handle(1));
+        let mut server = node.serve("work").unwrap();
+        let (to, caller) = (node.id(), client);
+        cluster.spawn(1, async move {
+            let _ = caller.request(to, "work", "", 30 * SECOND).await;
+        });
+        let request = cluster.block_on(SECOND, server.next()).unwrap();
+        // A service may stop accepting before it leaves.
+        drop(server);
+        let sleeper = node.clone();
+        cluster.spawn(0, async move {
+            let _ = sleeper.sleep(millis * MILLI).await;
+            request.reply("done");
+        });
+        if is_caller_gone {
+            cluster.crash(1);
+        }
+        let left = cluster.block_on(30 * SECOND, node.leave_and_wait());
+        assert_eq!(left.is_ok(), millis < 11_000 || is_caller_gone, "{millis}");
     }
 }
 

@@ -4,10 +4,10 @@ use core::time::Duration;
 
 use conformance::sim::network::{Delay, Effect, Scope};
 use conformance::sim::{Answers, Durability};
-use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, hosts, key, value};
+use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, host, hosts, key, value};
 use gossip_core::{
-    Capability, Command, Config, Event, HandOver, MessageId, QueryId, Standing, Status, Targets,
-    Value,
+    Capability, Command, Config, Event, HandOver, MessageId, NodeId, QueryId, Standing, Status,
+    Targets, Value,
 };
 
 /// The duration of a leave that waits for nothing, as `Cluster::until` rounds it.
@@ -172,16 +172,22 @@ fn a_node_without_seeds_hands_over_to_a_member_that_is_paused_for_a_while() {
 #[ignore = "long"]
 fn a_node_without_seeds_finds_the_one_stored_member_that_has_not_left() {
     const NODES: usize = 90;
-    let options = Cluster::of(NODES).seeds([0, 1]).each(|number, config| {
-        if number < 2 {
+    // Stored members are called in the order of their ids.
+    let last = (1..NODES)
+        .max_by_key(|it| NodeId::of(&host(*it).name()))
+        .unwrap();
+    let options = Cluster::of(NODES).seeds([0, last]).each(|number, config| {
+        if number == 0 || number == last {
             config.seeds.clear();
         }
     });
     let mut cluster = options.disks(Durability::Synced).form();
-    (2..NODES).for_each(|job| cluster.leave(job));
+    (1..NODES)
+        .filter(|it| *it != last)
+        .for_each(|job| cluster.leave(job));
     cluster.pass(30 * SECOND);
     // One start without contact must not delete that member either.
-    for is_reachable in [false, true, true, true, true] {
+    for is_reachable in [false, true] {
         cluster.leave(0);
         cluster.pass(30 * SECOND);
         if !is_reachable {
@@ -189,14 +195,23 @@ fn a_node_without_seeds_finds_the_one_stored_member_that_has_not_left() {
         }
         cluster.restart(0);
         cluster.pass(5 * SECOND);
-        assert_eq!(cluster.status(0, 1).is_some(), is_reachable);
+        assert_eq!(cluster.status(0, last).is_some(), is_reachable);
         if !is_reachable {
             cluster.crash(0);
             cluster.heal();
             cluster.start(0);
-            cluster.until(5 * SECOND, |it| it.status(0, 1).is_some());
+            cluster.until(5 * SECOND, |it| it.status(0, last).is_some());
         }
     }
+    // Nor does a newcomer that calls first end the search.
+    let mut config = cluster.config().clone();
+    config.seeds.truncate(1);
+    let newcomer = cluster.add_with("newcomer", config);
+    cluster.leave(0);
+    cluster.pass(30 * SECOND);
+    cluster.restart(0);
+    cluster.start(newcomer);
+    cluster.until(5 * SECOND, |it| it.status(newcomer, last).is_some());
 }
 
 #[test]

@@ -70,10 +70,6 @@ impl Node {
         #[cfg(feature = "queries")]
         if let Some(departure) = self.local.departure_mut() {
             departure.has_unsent_answers = self.queries.responder.has_unsent_answers(self.env.now);
-            #[cfg(feature = "unstable-hosting")]
-            if self.queries.responder.owes_answers(self.env.now) {
-                departure.has_unsent_answers = true;
-            }
         }
         // The last marker must be pushed before the status, after which only that is pushed.
         #[cfg(feature = "broadcast-channel")]
@@ -160,6 +156,10 @@ impl Node {
         let departure = &{
             let mut current = *departure;
             current.has_unsent_answers |= self.queries.responder.is_sending_answers();
+            #[cfg(feature = "unstable-hosting")]
+            if (self.queries.responder).owes_answers(&self.env, &self.members) {
+                current.has_unsent_answers = true;
+            }
             current
         };
         departure.outcome(&self.env, progress(map), progress(broadcasts))

@@ -77,7 +77,9 @@ impl Node {
             map: self.is_owed(self.shared_map.unconfirmed(&self.env, &self.members)),
             broadcasts: self.is_owed(self.local.broadcasts.unconfirmed())
                 || self.is_owed(self.channel.unconfirmed(&self.env)),
-            answers: departure.has_unsent_answers || responder.is_sending_answers(),
+            answers: departure.has_unsent_answers
+                || responder.is_sending_answers()
+                || responder.owes_answers(&self.env, &self.members),
         };
         let is_sending = self.channel.is_pushing()
             || self.direct.sender.has_pending()
@@ -105,11 +107,14 @@ impl Node {
     /// written or broadcast waits until its seeds have had time to answer.
     fn lone_hand_over(&self, deadline: Instant, departure: &Departure) -> Option<HandOver> {
         let (env, members) = (&self.env, &self.members);
+        // Nothing shows that a cluster exists which could call.
+        let mut without_callers = *departure;
+        without_callers.expects_call_until = None;
         let is_at_risk = |holding: Option<Holding<'_>>| {
             holding.is_some_and(|it| {
                 it.is_new
                     && it.copies.is_empty()
-                    && (departure.progress(env, members, &self.local.arrivals, it)).is_owed()
+                    && (without_callers.progress(env, members, &self.local.arrivals, it)).is_owed()
             })
         };
         let unconfirmed = Unconfirmed {

@@ -50,7 +50,7 @@ pub(super) struct Stored {
     pub(super) known: Option<(Generation, u64)>,
     pub(super) attributes: Vec<u8>,
     pub(super) addresses: BTreeMap<NodeId, SocketAddr>,
-    /// The position in `addresses` from which a lone node calls members next.
+    /// The number of `addresses` that the node has gone through to call them.
     pub(super) rotation: usize,
     /// This node's stored address, if it has left the stored members behind there (rule K5).
     pub(super) moved_from: Option<SocketAddr>,

@@ -56,6 +56,14 @@ fn has_moved(old: SocketAddr, new: SocketAddr, bind: SocketAddr) -> bool {
     old.ip().to_canonical() != new.ip().to_canonical() || !keeps_port
 }
 
+impl Stored {
+    /// Whether a node that knows this many members, itself included, has further ones to call.
+    fn is_rotating(&self, members: usize) -> bool {
+        let stored = self.addresses.len();
+        stored > MAX_REMOVED_ADDRESSES && (members == 1 || self.rotation < stored)
+    }
+}
+
 /// # Persistence
 impl Node {
     /// Creates a node from the records that an earlier run has stored, given in any order. From
@@ -206,13 +214,14 @@ impl Node {
         }
     }
 
-    /// Makes a lone node call the next stored members, if it has more than it calls at once. Most of
-    /// them may have left for good.
+    /// Calls the next stored members, if there are more than a node calls at once. Most of them may
+    /// have left for good, and a newcomer may call before the one that still runs is found.
     pub(super) fn rotate_stored_members(&mut self) {
         let Some(stored) = self.stored.as_mut().filter(|it| it.moved_from.is_none()) else {
             return;
         };
-        if self.members.table.len() > 1 || stored.addresses.len() <= MAX_REMOVED_ADDRESSES {
+        let table = &self.members.table;
+        if !stored.is_rotating(table.len()) {
             return;
         }
         let env = &self.env;
@@ -222,11 +231,11 @@ impl Node {
             .unwrap_or(0);
         let next = stored.addresses.iter().cycle().skip(first);
         for (id, at) in next.take(MAX_REMOVED_ADDRESSES) {
-            if *id != env.own_id && *at != env.address && env.config.admit.admits(*id, *at) {
+            if table.get(*id).is_none() && *at != env.address && env.config.admit.admits(*id, *at) {
                 self.removal.removed_addresses.record(*id, *at);
             }
         }
-        stored.rotation = first.saturating_add(MAX_REMOVED_ADDRESSES);
+        stored.rotation = stored.rotation.saturating_add(MAX_REMOVED_ADDRESSES);
     }
 
     /// The address in this node's store, if an adapter has started it at another one without seeds.
@@ -415,7 +424,7 @@ impl Node {
         let max = match stored.moved_from {
             Some(_) => 0,
             // Any of them may be the one that still runs.
-            None if table.len() == 1 => usize::MAX,
+            None if stored.is_rotating(table.len()) => usize::MAX,
             None => table.len().saturating_add(MAX_UNSEEN_STORED_MEMBERS),
         };
         stored.addresses.retain(|id, _| {

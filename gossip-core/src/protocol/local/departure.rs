@@ -67,6 +67,8 @@ pub(crate) struct Departure {
     pub(super) joins_until: Instant,
     /// Until when even a node that has started a cluster waits for them, if it has new data.
     pub(super) expects_seeds_until: Option<Instant>,
+    /// Until when it waits likewise for the call of a running cluster (rule N3c).
+    pub(crate) expects_call_until: Option<Instant>,
     /// Whether an answer was still unsent when the node declared `Leaving`.
     pub(crate) has_unsent_answers: bool,
     /// Whether the application had work at the previous step.
@@ -84,9 +86,10 @@ impl Departure {
     pub(crate) fn awaits_seeds(&self, env: &Env) -> bool {
         let limit = self.began + env.config.leave_timeout;
         (!self.knows_cluster && env.now < self.joins_until)
-            || self
-                .expects_seeds_until
-                .is_some_and(|at| env.now < at.min(limit))
+            || [self.expects_seeds_until, self.expects_call_until]
+                .into_iter()
+                .flatten()
+                .any(|at| env.now < at.min(limit))
     }
 
     /// Decides whether draining goes on (rule N5c). It outlasts the work by one step, in which the

@@ -351,6 +351,7 @@ impl Local {
             knows_cluster: self.has_found_cluster(env),
             joins_until: effects.timers.get(Timer::Announce).unwrap_or(env.now),
             expects_seeds_until: self.expects_seeds_until(env),
+            expects_call_until: self.expects_call_until(env),
             has_unsent_answers: false,
             had_work: false,
         });
@@ -364,6 +365,7 @@ impl Local {
             self.departure = Some(Departure {
                 knows_cluster: departure.knows_cluster || self.needs_no_seed(env),
                 expects_seeds_until: self.expects_seeds_until(env),
+                expects_call_until: self.expects_call_until(env),
                 ..departure
             });
         }

@@ -243,10 +243,10 @@ impl Local {
             || (tracker.was_ready && !tracker.has_late_seeds)
     }
 
-    /// Until when a seed or a stored member may still answer, or a running cluster call, if this node
-    /// has not found its cluster. A node with `bootstrap` or with late seeds is ready before that.
+    /// Until when a seed or a stored member may still answer, if this node has not found its
+    /// cluster. A node with `bootstrap` or with late seeds is ready before that.
     pub(super) fn expects_seeds_until(&self, env: &Env) -> Option<Instant> {
-        let (tracker, search) = (&self.readiness, &self.joining.search);
+        let tracker = &self.readiness;
         if tracker.has_peer_table {
             return None;
         }
@@ -254,9 +254,15 @@ impl Local {
         let deadlines = [
             tracker.answer_deadline.filter(|_| has_seeds),
             tracker.stored_members_deadline,
-            search.ends_at().filter(|_| search.is_needed(env)),
         ];
         deadlines.into_iter().flatten().max()
+    }
+
+    /// Until when a running cluster may still call, if this node has not found one.
+    pub(super) fn expects_call_until(&self, env: &Env) -> Option<Instant> {
+        let search = &self.joining.search;
+        let is_searching = search.is_needed(env) && !self.readiness.has_peer_table;
+        search.ends_at().filter(|_| is_searching)
     }
 
     /// Latches readiness, so that the failure of other members does not take this node out of

@@ -60,6 +60,10 @@ pub(super) struct OpenRequest {
     pub(super) timeout: Duration,
     /// Whether its requester has said that it no longer waits.
     pub(super) is_cancelled: bool,
+    /// Whether it is to this node alone, and was taken from its topic's queue. Other requests need
+    /// not be answered.
+    #[cfg(feature = "unstable-hosting")]
+    pub(super) is_served_call: bool,
     pub(super) usage: Usage,
     pub(super) stage: Stage,
     /// Its entry in [`Open::reviews`].
@@ -199,12 +203,14 @@ impl Open {
         self.deadlines.last().is_some_and(|(until, _)| now < *until)
     }
 
-    /// The requests that the application has, and whose requesters still wait. O(requests).
+    /// The requesters that still wait for the handler of a call. O(requests).
     #[cfg(feature = "unstable-hosting")]
-    pub(super) fn awaited(&self, now: Instant) -> impl Iterator<Item = &OpenRequest> {
-        let all = self.requests.values().map(Box::as_ref);
-        all.filter(move |it| {
-            matches!(it.stage, Stage::Taken) && !it.is_cancelled && now < it.expiry
-        })
+    pub(super) fn waiting_callers(
+        &self,
+        now: Instant,
+    ) -> impl Iterator<Item = crate::base::origin::Origin> {
+        let awaited = (self.requests.values())
+            .filter(move |it| it.is_served_call && !it.is_cancelled && now < it.expiry);
+        awaited.map(|it| it.source.sender)
     }
 }

@@ -206,6 +206,8 @@ impl Responder {
             expiry: until - request.waited,
             timeout: request.timeout(),
             is_cancelled: false,
+            #[cfg(feature = "unstable-hosting")]
+            is_served_call: false,
             usage: Usage {
                 open: 1,
                 unread: 1,

@@ -8,7 +8,7 @@ use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
 use crate::base::query_id::AnswerToken;
 use crate::base::time::{Instant, part};
-use crate::context::{Effects, Env};
+use crate::context::{Effects, Env, Members};
 use crate::protocol::query::finished::{Outcome, Signature};
 use crate::protocol::query::incoming::{Access, QueryRequest, Reply};
 use crate::protocol::trust::Source;
@@ -73,11 +73,13 @@ impl Responder {
             is_backlogged(requester, serving.unwrap_or(0))
         };
         let queued = self.topics.pop(now, topic, must_wait)?;
+        let open = self.open.get_mut(queued.token)?;
+        open.is_served_call = open.wanted != Wanted::SmallAnswer;
         let request = TakenRequest {
             from: queued.token.asker,
             token: queued.token,
             payload: queued.payload,
-            deadline: self.open.get(queued.token)?.expiry,
+            deadline: open.expiry,
         };
         if request.from != env.own_id {
             self.served_at = Some(now);
@@ -103,11 +105,11 @@ impl Responder {
         refusals
     }
 
-    /// Whether a handler of a claimed topic still owes the answer to a call. A query to several
-    /// members need not be answered.
-    pub(crate) fn owes_answers(&self, now: Instant) -> bool {
-        (self.open.awaited(now))
-            .any(|it| it.wanted != Wanted::SmallAnswer && self.topics.is_claimed(&it.topic))
+    /// Whether a live process still waits for a handler's answer to its call.
+    pub(crate) fn owes_answers(&self, env: &Env, members: &Members) -> bool {
+        self.open.waiting_callers(env.now).any(|caller| {
+            members.table.is_live(caller.id) && members.known(caller.id).0 == caller.generation
+        })
     }
 
     /// Whether callers may not know yet of the leave that `began` then. They need refusals to turn to
