@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, VecDeque};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -185,27 +184,6 @@ fn a_few_stuck_tasks_delay_no_other_call() {
 
 #[test]
 #[ignore = "long"]
-fn two_of_three_backends_that_hang_delay_no_call_of_the_third() {
-    // Runs of hanging calls occur by chance.
-    fn is_healthy(number: u32) -> bool {
-        BuildHasherDefault::<DefaultHasher>::new()
-            .hash_one(number)
-            .is_multiple_of(3)
-    }
-    let mut cluster = waiting_tasks(|number| {
-        if is_healthy(number) {
-            20
-        } else {
-            2000 + number * 7919 % 2000
-        }
-    });
-    for call in offer_load(&mut cluster, 12_000, 10 * MILLI) {
-        assert_eq!(call.result.is_ok(), is_healthy(call.number), "{call:?}");
-    }
-}
-
-#[test]
-#[ignore = "long"]
 fn cache_hits_do_not_hide_the_overload_of_a_pool() {
     let mut cluster = pooled_tasks(8, 40 * MILLI, false);
     let client = cluster.handle(1);
@@ -224,7 +202,7 @@ fn cache_hits_do_not_hide_the_overload_of_a_pool() {
 
 #[test]
 #[ignore = "long"]
-fn a_pool_that_is_overloaded_after_a_stall_becomes_useful() {
+fn a_busy_pool_becomes_useful_again_after_a_stall() {
     let mut cluster = settle(Simulation::of(2).start(|_| async {}));
     let node = cluster.handle(0);
     cluster.spawn(0, async move {
@@ -239,9 +217,20 @@ fn a_pool_that_is_overloaded_after_a_stall_becomes_useful() {
             });
         }
     });
-    let ended = offer_load(&mut cluster, 8000, 10 * MILLI);
+    let ended = offer_load(&mut cluster, 4000, 20 * MILLI);
     let answered = ended.iter().filter(|it| it.result.is_ok()).count();
-    assert!(4 * answered >= ended.len(), "{answered} of {}", ended.len());
+    assert!(2 * answered >= ended.len(), "{answered} of {}", ended.len());
+}
+
+#[test]
+fn a_leave_does_not_report_a_call_of_its_own_process() {
+    let mut cluster = waiting_tasks(|_| 12_000);
+    let (node, caller) = (cluster.handle(0), cluster.handle(0));
+    cluster.spawn(0, async move {
+        let _ = caller.call("work", "", numbered(0, 4), 30 * SECOND).await;
+    });
+    cluster.pass(100 * MILLI);
+    assert!(cluster.block_on(30 * SECOND, node.leave_and_wait()).is_ok());
 }
 
 #[test]

@@ -2,16 +2,13 @@
 //!
 //! A loop that starts a task for each request takes them as fast as they come. If the tasks share a
 //! slower resource, the queue moves into the application, where nothing refuses a request before it
-//! expires. The server then takes only as many requests as its handlers finish in five eighths of
-//! the timeout, and leaves the others in the node.
+//! expires. Once most handlers outlast the timeout, the server therefore takes only as many requests
+//! as they finish in five eighths of it, and leaves the others in the node. That limit rises slowly,
+//! or as fast as the handlers do. It ends once it is not reached, or no slow handler finishes. It
+//! returns towards the earlier demand once the lateness ends, if it has not helped.
 //!
-//! A limit begins once most handlers are late as in a queue: by little at first, and then by ever
-//! more. A backend that hangs makes them much later at once, and a limit would only refuse the
-//! requests that do not need it.
-//!
-//! The limit rises slowly, or as fast as the handlers do, and is set anew whenever most are late. It
-//! ends once it is not reached, or no slow handler finishes. It returns towards the earlier demand
-//! once the lateness ends, if it has not helped.
+//! A backend that hangs also makes most handlers late. It gets no exception, because the queue that a
+//! stall leaves in a busy pool looks the same, and never drains without a limit.
 //!
 //! Rates are those of a whole timeout, because handlers of equal duration finish in waves. A handler
 //! counts for two timeouts, so that those which are stuck do not keep the server closed.
@@ -32,7 +29,7 @@ const LIMIT_PER_RISE: usize = 128;
 /// Earlier periods are judged too until this many handlers have finished, or a few late ones would
 /// often be the majority.
 const MIN_JUDGED_HANDLERS: usize = 32;
-/// A limit has room for a handler and for its call of the same topic.
+/// It has room for a handler and for its call of the same topic.
 const MIN_HANDLER_LIMIT: usize = 2;
 /// Fewer handlers than this are no backlog.
 const MIN_BACKLOG_HANDLERS: usize = 8;
@@ -53,8 +50,6 @@ struct Period {
     slow: usize,
     /// Those of them that reached their deadline, and took about a timeout or more.
     late: usize,
-    /// The shortest duration of a late one.
-    lateness: Option<Duration>,
 }
 
 /// When a handler began.
@@ -76,8 +71,6 @@ pub(super) struct Load {
     period_start: Instant,
     /// The longest recent one of a slow handler. A quick one says nothing about the others.
     timeout: Duration,
-    /// How long the late handlers took when they became the majority.
-    first_lateness: Option<Duration>,
     limit: Option<usize>,
     /// When the limit was last set or reached. It ends a timeout later.
     limited_at: Instant,
@@ -115,7 +108,6 @@ impl Load {
         let allowed = self.timeout.saturating_sub(length).max(taken.time_left);
         if took >= allowed.max(length) {
             current.late = current.late.saturating_add(1);
-            current.lateness = Some(current.lateness.map_or(took, |it| it.min(took)));
         }
         if let Some(began) = self.periods.get_mut(self.period.wrapping_sub(taken.period)) {
             began.running = began.running.saturating_sub(1);
@@ -189,26 +181,6 @@ impl Load {
         late > finished / 2
     }
 
-    /// Whether the late handlers have only just missed the timeout, or take a whole timeout longer
-    /// than when they became the majority.
-    fn is_lateness_like_a_queue(&mut self) -> bool {
-        let Some(lateness) = self.last_timeout().filter_map(|it| it.lateness).min() else {
-            return false;
-        };
-        let first = *self.first_lateness.get_or_insert(lateness);
-        lateness < self.timeout.saturating_add(part(self.timeout, 2))
-            || lateness > first.saturating_add(self.timeout)
-    }
-
-    fn is_overloaded(&mut self) -> bool {
-        if !self.are_most_late() {
-            self.first_lateness = None;
-            return false;
-        }
-        let is_queue = self.is_lateness_like_a_queue();
-        self.limit.is_some() || (self.has_backlog() && is_queue)
-    }
-
     /// Without a backlog, the finished handlers show the demand and not the capacity.
     fn has_backlog(&self) -> bool {
         self.running_for(PERIODS_PER_TIMEOUT - 1) > 0
@@ -229,7 +201,7 @@ impl Load {
             per_timeout.saturating_mul(MAX_BACKLOG_PERIODS * LIMIT_PER_RISE / PERIODS_PER_TIMEOUT)
         };
         let lowest = MIN_HANDLER_LIMIT * LIMIT_PER_RISE;
-        if self.is_overloaded() {
+        if self.are_most_late() && (self.limit.is_some() || self.has_backlog()) {
             if self.limit.is_none() {
                 self.begin_limit(now);
             }
