@@ -209,8 +209,11 @@ fn a_node_without_seeds_finds_the_one_stored_member_that_has_not_left() {
     let newcomer = cluster.add_with("newcomer", config);
     cluster.leave(0);
     cluster.pass(30 * SECOND);
+    cluster.cut_off([last]);
     cluster.restart(0);
     cluster.start(newcomer);
+    cluster.pass(12 * SECOND);
+    cluster.heal();
     cluster.until(5 * SECOND, |it| it.status(newcomer, last).is_some());
 }
 

@@ -145,6 +145,8 @@ mod store_summary;
 mod stored;
 #[cfg(all(feature = "store", feature = "map"))]
 mod stored_peak;
+#[cfg(feature = "store")]
+mod stored_search;
 #[cfg(test)]
 mod tests;
 mod upkeep;

@@ -8,6 +8,7 @@ use core::net::SocketAddr;
 use super::affiliation::{Affiliation, Start, Tracker};
 #[cfg(feature = "map")]
 use super::stored_peak::StoredPeak;
+use super::stored_search::StoredSearch;
 use crate::api::config::Config;
 use crate::api::store::{Damaged, FORMAT, RecordKey, RestoreError};
 use crate::base::hlc::Stamp;
@@ -50,8 +51,7 @@ pub(super) struct Stored {
     pub(super) known: Option<(Generation, u64)>,
     pub(super) attributes: Vec<u8>,
     pub(super) addresses: BTreeMap<NodeId, SocketAddr>,
-    /// The number of `addresses` that the node has gone through to call them.
-    pub(super) rotation: usize,
+    pub(super) search: StoredSearch,
     /// This node's stored address, if it has left the stored members behind there (rule K5).
     pub(super) moved_from: Option<SocketAddr>,
     /// When the members' addresses were last compared with the stored ones, and the number of

@@ -8,6 +8,7 @@ use core::time::Duration;
 use super::affiliation::{self, Start};
 use super::machine::Node;
 use super::stored::{Records, Stored, decode_attributes};
+use super::stored_search::StoredSearch;
 use crate::api::config::Config;
 use crate::api::seed::SeedList;
 use crate::api::store::{FORMAT, RecordKey, RestoreError, StoreBatch};
@@ -19,7 +20,6 @@ use crate::base::rng::below;
 use crate::base::time::{Instant, UnixTime};
 use crate::model::member_log::attribute::{encode_address, user_key};
 use crate::model::membership::MemberState;
-use crate::protocol::removed_addresses::MAX_REMOVED_ADDRESSES;
 
 /// The maximum time between two writes of the clock's latest timestamp to the store.
 const STAMP_STORE_PERIOD: Duration = Duration::from_mins(1);
@@ -30,6 +30,9 @@ const ADDRESS_SCAN_INTERVALS: u32 = 10;
 /// The store keeps the addresses of this many members that were not seen since the process started,
 /// plus one more for each known member.
 const MAX_UNSEEN_STORED_MEMBERS: usize = 64;
+
+/// That number while the node searches among them.
+const MAX_SOUGHT_STORED_MEMBERS: usize = 1024;
 
 /// The lowest port that Linux, macOS and Windows pick for a socket that is bound to port 0.
 const MIN_EPHEMERAL_PORT: u16 = 32_768;
@@ -54,14 +57,6 @@ fn has_moved(old: SocketAddr, new: SocketAddr, bind: SocketAddr) -> bool {
     let is_port_picked_again = bind.port() == 0 && old.port() >= MIN_EPHEMERAL_PORT;
     let keeps_port = old.port() == new.port() || is_port_picked_again;
     old.ip().to_canonical() != new.ip().to_canonical() || !keeps_port
-}
-
-impl Stored {
-    /// Whether a node that knows this many members, itself included, has further ones to call.
-    fn is_rotating(&self, members: usize) -> bool {
-        let stored = self.addresses.len();
-        stored > MAX_REMOVED_ADDRESSES && (members == 1 || self.rotation < stored)
-    }
 }
 
 /// # Persistence
@@ -173,9 +168,10 @@ impl Node {
             known.swap(at, other);
         }
         node.local.set_stored_members(&node.env, !known.is_empty());
-        for (id, address) in known {
-            node.removal.removed_addresses.record(id, address);
+        for (id, address) in &known {
+            node.removal.removed_addresses.record(*id, *address);
         }
+        stored.search = StoredSearch::new(known);
         node.stored = Some(Box::new(stored));
         node.review_join();
         #[cfg(feature = "map")]
@@ -207,35 +203,12 @@ impl Node {
                 self.removal.removed_addresses.forget(*id);
             }
             stored.moved_from = Some(old);
+            stored.search = StoredSearch::default();
             self.local.set_stored_members(&self.env, false);
             log!(warn, self.effects.logger, "store",
                 "the store may be a copy, so its members are not contacted; set seeds to rejoin them"
                 as reported, stored_address = %old);
         }
-    }
-
-    /// Calls the next stored members, if there are more than a node calls at once. Most of them may
-    /// have left for good, and a newcomer may call before the one that still runs is found.
-    pub(super) fn rotate_stored_members(&mut self) {
-        let Some(stored) = self.stored.as_mut().filter(|it| it.moved_from.is_none()) else {
-            return;
-        };
-        let table = &self.members.table;
-        if !stored.is_rotating(table.len()) {
-            return;
-        }
-        let env = &self.env;
-        let first = stored
-            .rotation
-            .checked_rem(stored.addresses.len())
-            .unwrap_or(0);
-        let next = stored.addresses.iter().cycle().skip(first);
-        for (id, at) in next.take(MAX_REMOVED_ADDRESSES) {
-            if table.get(*id).is_none() && *at != env.address && env.config.admit.admits(*id, *at) {
-                self.removal.removed_addresses.record(*id, *at);
-            }
-        }
-        stored.rotation = stored.rotation.saturating_add(MAX_REMOVED_ADDRESSES);
     }
 
     /// The address in this node's store, if an adapter has started it at another one without seeds.
@@ -424,7 +397,9 @@ impl Node {
         let max = match stored.moved_from {
             Some(_) => 0,
             // Any of them may be the one that still runs.
-            None if stored.is_rotating(table.len()) => usize::MAX,
+            None if stored.search.is_active() => {
+                table.len().saturating_add(MAX_SOUGHT_STORED_MEMBERS)
+            }
             None => table.len().saturating_add(MAX_UNSEEN_STORED_MEMBERS),
         };
         stored.addresses.retain(|id, _| {

@@ -147,8 +147,6 @@ impl Node {
 
     /// Starts exchanges with this round's peers.
     fn start_exchanges(&mut self) {
-        #[cfg(feature = "store")]
-        self.rotate_stored_members();
         let (all, node) = (self.fanout(), self.facts());
         let fanout = Fanout {
             all,
@@ -184,6 +182,15 @@ impl Node {
                 }
             }
         }
+        #[cfg(feature = "store")]
+        let removed_addresses = {
+            let called = &mut self.removal.removed_addresses;
+            let stored = self.stored.as_mut();
+            match stored.is_some_and(|it| it.search.on_round(env, members, called)) {
+                true => 0..called.len(),
+                false => removed_addresses,
+            }
+        };
         for at in removed_addresses {
             self.removal.contact_removed(env, members, effects, at);
         }

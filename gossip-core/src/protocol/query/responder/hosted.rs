@@ -105,10 +105,12 @@ impl Responder {
         refusals
     }
 
-    /// Whether a live process still waits for a handler's answer to its call.
+    /// Whether another live process still waits for a handler's answer to its call.
     pub(crate) fn owes_answers(&self, env: &Env, members: &Members) -> bool {
         self.open.waiting_callers(env.now).any(|caller| {
-            members.table.is_live(caller.id) && members.known(caller.id).0 == caller.generation
+            caller.id != env.own_id
+                && members.table.is_live(caller.id)
+                && members.known(caller.id).0 == caller.generation
         })
     }
 
