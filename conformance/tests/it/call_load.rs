@@ -223,6 +223,29 @@ fn a_busy_pool_becomes_useful_again_after_a_stall() {
 }
 
 #[test]
+#[ignore = "long"]
+fn a_pool_that_was_down_for_a_minute_soon_answers_again() {
+    let mut cluster = settle(Simulation::of(2).start(|_| async {}));
+    let node = cluster.handle(0);
+    cluster.spawn(0, async move {
+        let mut server = node.serve("work").unwrap();
+        let mut free_at = node.now() + 60 * SECOND;
+        while let Some(request) = server.next().await {
+            free_at = free_at.max(node.now()) + 40 * MILLI;
+            let (node, wait) = (node.clone(), free_at - node.now());
+            Spawner::current().spawn(async move {
+                node.sleep(wait).await.unwrap();
+                request.reply("done");
+            });
+        }
+    });
+    // The result begins 15 s after the pool is back.
+    for call in offer_load(&mut cluster, 6000, 50 * MILLI) {
+        assert!(call.result.is_ok(), "{call:?}");
+    }
+}
+
+#[test]
 fn a_leave_does_not_report_a_call_of_its_own_process() {
     let mut cluster = waiting_tasks(|_| 12_000);
     let (node, caller) = (cluster.handle(0), cluster.handle(0));
@@ -410,6 +433,11 @@ fn tasks_that_share_a_pool_use_most_of_it_under_twice_its_load() {
 #[test]
 #[ignore = "long"]
 fn tasks_that_stop_at_their_deadline_are_limited_too() {
+    assert_stopping_tasks_are_limited(25 * MILLI, 6400, 25 * MILLI / 4);
+    assert_stopping_tasks_are_limited(200 * MILLI, 1200, 60 * MILLI);
+}
+
+fn assert_stopping_tasks_are_limited(work: Duration, calls: usize, period: Duration) {
     let mut cluster = settle(Simulation::of(2).start(|_| async {}));
     let node = cluster.handle(0);
     cluster.spawn(0, async move {
@@ -417,7 +445,7 @@ fn tasks_that_stop_at_their_deadline_are_limited_too() {
         let mut free_at = node.now();
         while let Some(request) = server.next().await {
             // A task that stops gives up its place, or the rest of its turn.
-            let end = free_at.max(node.now()) + 25 * MILLI;
+            let end = free_at.max(node.now()) + work;
             free_at = end.min(request.deadline).max(free_at);
             let node = node.clone();
             Spawner::current().spawn(async move {
@@ -430,7 +458,7 @@ fn tasks_that_stop_at_their_deadline_are_limited_too() {
             });
         }
     });
-    let ended = offer_load(&mut cluster, 6400, 25 * MILLI / 4);
+    let ended = offer_load(&mut cluster, calls, period);
     let answered = ended.iter().filter(|it| it.result.is_ok()).count();
     let is_refused = |it: &&Ended| it.result.as_ref().is_err_and(RequestError::is_retry_safe);
     let refused = ended.iter().filter(is_refused).count();

@@ -18,6 +18,8 @@ use std::time::Duration;
 use gossip_core::Instant;
 use gossip_core::util::part;
 
+use super::standstill::Standstill;
+
 /// The handlers are judged after each such part of a timeout.
 const PERIODS_PER_TIMEOUT: usize = 8;
 /// The number of periods for which a handler counts.
@@ -80,11 +82,13 @@ pub(super) struct Load {
     demand: usize,
     /// Whether it has been lifted since then.
     was_lifted: bool,
+    standstill: Standstill,
 }
 
 impl Load {
     pub(super) fn on_taken(&mut self, now: Instant, time_left: Duration) -> Taken {
         self.advance(now);
+        self.standstill.on_taken(now, time_left);
         let [current, ..] = &mut self.periods;
         current.running = current.running.saturating_add(1);
         Taken {
@@ -96,6 +100,7 @@ impl Load {
 
     pub(super) fn on_finished(&mut self, now: Instant, taken: Taken) {
         self.advance(now);
+        self.standstill = Standstill::default();
         let (took, length) = (now - taken.at, self.period_length());
         let [current, ..] = &mut self.periods;
         current.finished = current.finished.saturating_add(1);
@@ -120,13 +125,16 @@ impl Load {
     }
 
     pub(super) fn is_below_limit(&self) -> bool {
-        self.limit
-            .is_none_or(|limit| self.running_for(0) < limit / LIMIT_PER_RISE)
+        let is_below = |limit| self.running_for(0) < limit / LIMIT_PER_RISE;
+        self.limit.is_none_or(is_below) && !self.standstill.is_closed()
     }
 
     /// If the server must take no request, the time to ask again unless a handler finishes first.
     pub(super) fn full_until(&mut self, now: Instant) -> Option<Instant> {
         self.advance(now);
+        if let Some(until) = self.standstill.closed_until(now) {
+            return Some(until);
+        }
         if self.is_below_limit() {
             return None;
         }
@@ -156,7 +164,8 @@ impl Load {
         // The handlers that are still running may have had longer timeouts than the latest ones.
         self.timeout = timeout.max(self.timeout.saturating_sub(length));
         self.begin_period();
-        self.period_start = now;
+        // Otherwise sparse requests would stretch the periods.
+        self.period_start = if idle == Some(0) { end } else { now };
     }
 
     fn begin_period(&mut self) {
