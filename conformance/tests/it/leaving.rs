@@ -203,6 +203,15 @@ fn a_node_without_seeds_finds_the_one_stored_member_that_has_not_left() {
             cluster.until(5 * SECOND, |it| it.status(0, last).is_some());
         }
     }
+    // Nor must a long absence.
+    cluster.leave(0);
+    cluster.pass(30 * SECOND);
+    cluster.cut_off([last]);
+    cluster.restart(0);
+    cluster.pass(150 * SECOND);
+    cluster.heal();
+    cluster.until(20 * MINUTE, |it| it.status(0, last).is_some());
+    cluster.pass(30 * SECOND);
     // Nor does a newcomer that calls first end the search.
     let mut config = cluster.config().clone();
     config.seeds.truncate(1);

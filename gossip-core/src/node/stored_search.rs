@@ -10,15 +10,18 @@ use crate::base::identity::NodeId;
 use crate::context::{Env, Members};
 use crate::protocol::removed_addresses::{MAX_REMOVED_ADDRESSES, RemovedAddresses};
 
-/// The rounds after which the search is given up.
-const MAX_SEARCH_ROUNDS: u32 = 120;
+/// Every member is called this often, because the first that answers may have restarted too.
+const MIN_SEARCH_PASSES: usize = 2;
 
-/// The stored members of a node that has not found one of them, or a seed.
+/// After this many rounds, a node gives up if it has a peer, and otherwise calls at the usual rate.
+const MAX_SEARCH_ROUNDS: usize = 120;
+
+/// The stored members of a node that is still searching.
 #[derive(Debug, Default)]
 pub(super) struct StoredSearch {
     /// Empty once the search has ended.
     members: Vec<(NodeId, SocketAddr)>,
-    rounds: u32,
+    rounds: usize,
 }
 
 impl StoredSearch {
@@ -33,7 +36,7 @@ impl StoredSearch {
         !self.members.is_empty()
     }
 
-    /// Puts the next members into `called`. Returns whether the search goes on. O(stored members).
+    /// Puts the next members into `called`. Returns whether to call all of them. O(stored members).
     pub(super) fn on_round(
         &mut self,
         env: &Env,
@@ -47,7 +50,10 @@ impl StoredSearch {
         let mut seeds = env.config.seeds.iter().filter(|it| **it != env.address);
         let has_found = self.members.iter().any(|(id, _)| table.is_live(*id))
             || seeds.any(|it| table.has_live_member_at(*it));
-        if has_found || self.rounds >= MAX_SEARCH_ROUNDS {
+        let calls = self.rounds.saturating_mul(MAX_REMOVED_ADDRESSES);
+        let has_called_all = calls >= self.members.len().saturating_mul(MIN_SEARCH_PASSES);
+        let is_overdue = self.rounds >= MAX_SEARCH_ROUNDS;
+        if (has_found && has_called_all) || (is_overdue && table.live_len() > 1) {
             *self = Self::default();
             return false;
         }
@@ -58,6 +64,6 @@ impl StoredSearch {
             }
         }
         self.members.rotate_left(MAX_REMOVED_ADDRESSES);
-        true
+        !is_overdue
     }
 }
