@@ -224,24 +224,33 @@ fn a_busy_pool_becomes_useful_again_after_a_stall() {
 
 #[test]
 #[ignore = "long"]
-fn a_pool_that_was_down_for_a_minute_soon_answers_again() {
+fn parked_requests_that_expire_do_not_keep_out_the_call_that_answers_them() {
     let mut cluster = settle(Simulation::of(2).start(|_| async {}));
-    let node = cluster.handle(0);
+    let mut server = cluster.handle(0).serve("work").unwrap();
     cluster.spawn(0, async move {
-        let mut server = node.serve("work").unwrap();
-        let mut free_at = node.now() + 60 * SECOND;
+        let mut parked = Vec::new();
         while let Some(request) = server.next().await {
-            free_at = free_at.max(node.now()) + 40 * MILLI;
-            let (node, wait) = (node.clone(), free_at - node.now());
-            Spawner::current().spawn(async move {
-                node.sleep(wait).await.unwrap();
-                request.reply("done");
-            });
+            let is_publish = request.payload == "publish";
+            parked.push(request);
+            if is_publish {
+                parked.drain(..).for_each(|it| it.reply("news"));
+            }
         }
     });
-    // The result begins 15 s after the pool is back.
-    for call in offer_load(&mut cluster, 6000, 50 * MILLI) {
-        assert!(call.result.is_ok(), "{call:?}");
+    cluster.pass(SECOND);
+    for _ in 0..20 {
+        let client = cluster.handle(1);
+        cluster.spawn(1, async move {
+            while client.sleep(100 * MILLI).await.is_ok() {
+                let _ = client.call("work", "", "wait", 5 * SECOND).await;
+            }
+        });
+    }
+    let client = cluster.handle(1);
+    for _ in 0..10 {
+        cluster.pass(20 * SECOND);
+        let publish = client.call("work", "", "publish", SECOND);
+        assert!(cluster.block_on(2 * SECOND, publish).is_ok());
     }
 }
 

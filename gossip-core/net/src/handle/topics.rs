@@ -4,4 +4,3 @@ pub(crate) mod calls;
 mod load;
 pub(crate) mod messages;
 pub(crate) mod server;
-mod standstill;

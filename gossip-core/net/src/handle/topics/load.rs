@@ -18,8 +18,6 @@ use std::time::Duration;
 use gossip_core::Instant;
 use gossip_core::util::part;
 
-use super::standstill::Standstill;
-
 /// The handlers are judged after each such part of a timeout.
 const PERIODS_PER_TIMEOUT: usize = 8;
 /// The number of periods for which a handler counts.
@@ -82,13 +80,11 @@ pub(super) struct Load {
     demand: usize,
     /// Whether it has been lifted since then.
     was_lifted: bool,
-    standstill: Standstill,
 }
 
 impl Load {
     pub(super) fn on_taken(&mut self, now: Instant, time_left: Duration) -> Taken {
         self.advance(now);
-        self.standstill.on_taken(now, time_left);
         let [current, ..] = &mut self.periods;
         current.running = current.running.saturating_add(1);
         Taken {
@@ -100,7 +96,6 @@ impl Load {
 
     pub(super) fn on_finished(&mut self, now: Instant, taken: Taken) {
         self.advance(now);
-        self.standstill = Standstill::default();
         let (took, length) = (now - taken.at, self.period_length());
         let [current, ..] = &mut self.periods;
         current.finished = current.finished.saturating_add(1);
@@ -125,16 +120,13 @@ impl Load {
     }
 
     pub(super) fn is_below_limit(&self) -> bool {
-        let is_below = |limit| self.running_for(0) < limit / LIMIT_PER_RISE;
-        self.limit.is_none_or(is_below) && !self.standstill.is_closed()
+        self.limit
+            .is_none_or(|limit| self.running_for(0) < limit / LIMIT_PER_RISE)
     }
 
     /// If the server must take no request, the time to ask again unless a handler finishes first.
     pub(super) fn full_until(&mut self, now: Instant) -> Option<Instant> {
         self.advance(now);
-        if let Some(until) = self.standstill.closed_until(now) {
-            return Some(until);
-        }
         if self.is_below_limit() {
             return None;
         }
