@@ -224,6 +224,19 @@ fn a_node_without_seeds_finds_the_one_stored_member_that_has_not_left() {
     cluster.pass(12 * SECOND);
     cluster.heal();
     cluster.until(5 * SECOND, |it| it.status(newcomer, last).is_some());
+    // Not even after a long absence.
+    let mut config = cluster.config().clone();
+    config.seeds.truncate(1);
+    let late = cluster.add_with("late", config);
+    [0, newcomer].into_iter().for_each(|it| cluster.leave(it));
+    cluster.pass(30 * SECOND);
+    cluster.cut_off([last]);
+    cluster.restart(0);
+    cluster.pass(149 * SECOND);
+    cluster.start(late);
+    cluster.pass(30 * SECOND);
+    cluster.heal();
+    cluster.until(120 * MINUTE, |it| it.status(late, last).is_some());
 }
 
 #[test]

@@ -10,11 +10,11 @@ use crate::base::identity::NodeId;
 use crate::context::{Env, Members};
 use crate::protocol::removed_addresses::{MAX_REMOVED_ADDRESSES, RemovedAddresses};
 
-/// Every member is called this often, because the first that answers may have restarted too.
+/// Every member is called this often at the full rate, because the first that answers may have restarted too.
 const MIN_SEARCH_PASSES: usize = 2;
 
-/// After this many rounds, a node gives up if it has a peer, and otherwise calls at the usual rate.
-const MAX_SEARCH_ROUNDS: usize = 120;
+/// The search lasts at least this many rounds, and calls at the full rate for no longer.
+const SEARCH_ROUNDS: usize = 120;
 
 /// The stored members of a node that is still searching.
 #[derive(Debug, Default)]
@@ -52,8 +52,8 @@ impl StoredSearch {
             || seeds.any(|it| table.has_live_member_at(*it));
         let calls = self.rounds.saturating_mul(MAX_REMOVED_ADDRESSES);
         let has_called_all = calls >= self.members.len().saturating_mul(MIN_SEARCH_PASSES);
-        let is_overdue = self.rounds >= MAX_SEARCH_ROUNDS;
-        if (has_found && has_called_all) || (is_overdue && table.live_len() > 1) {
+        let is_overdue = self.rounds >= SEARCH_ROUNDS;
+        if has_found && is_overdue {
             *self = Self::default();
             return false;
         }
@@ -64,6 +64,6 @@ impl StoredSearch {
             }
         }
         self.members.rotate_left(MAX_REMOVED_ADDRESSES);
-        !is_overdue
+        !(is_overdue || (has_found && has_called_all))
     }
 }
