@@ -10,10 +10,8 @@ use crate::base::identity::NodeId;
 use crate::context::{Env, Members};
 use crate::protocol::removed_addresses::{MAX_REMOVED_ADDRESSES, RemovedAddresses};
 
-/// Every member is called this often at the full rate, because the first that answers may have restarted too.
-const MIN_SEARCH_PASSES: usize = 2;
-
-/// The search lasts at least this many rounds, and calls at the full rate for no longer.
+/// The rounds for which the search calls at its full rate. The first member that answers does not
+/// end that, because it may have restarted too.
 const SEARCH_ROUNDS: usize = 120;
 
 /// The stored members of a node that is still searching.
@@ -50,8 +48,6 @@ impl StoredSearch {
         let mut seeds = env.config.seeds.iter().filter(|it| **it != env.address);
         let has_found = self.members.iter().any(|(id, _)| table.is_live(*id))
             || seeds.any(|it| table.has_live_member_at(*it));
-        let calls = self.rounds.saturating_mul(MAX_REMOVED_ADDRESSES);
-        let has_called_all = calls >= self.members.len().saturating_mul(MIN_SEARCH_PASSES);
         let is_overdue = self.rounds >= SEARCH_ROUNDS;
         if has_found && is_overdue {
             *self = Self::default();
@@ -64,6 +60,6 @@ impl StoredSearch {
             }
         }
         self.members.rotate_left(MAX_REMOVED_ADDRESSES);
-        !(is_overdue || (has_found && has_called_all))
+        !is_overdue
     }
 }
