@@ -74,7 +74,8 @@ fn an_agent_says_why_it_waits_before_it_starts_a_cluster() {
         &["status"][..],
         &["check"],
         &["wait", "--ready", "--timeout", "1ms"],
-        &["get", "key", "--timeout", "1ms"],
+        // This timeout also applies to the request, which must not be the one to end.
+        &["get", "key", "--timeout", "2s"],
     ] {
         let output = a.cli(command);
         let text = stdout(&output) + &stderr(&output);
