@@ -24,7 +24,7 @@ impl Map {
     }
 
     /// Queues the events for a new write. `first` heads the list of its key's writes, `old` is the
-    /// previous value, and `concurrent` is whether the key may have writes from other writers.
+    /// previous value, and `concurrent` is whether a new write of the key [can conflict](Self::can_conflict).
     pub(in crate::model::replica) fn queue_write_events(
         &mut self,
         key: Key,
@@ -33,18 +33,12 @@ impl Map {
         (origin, stamp): (Origin, Stamp),
         concurrent: bool,
     ) {
-        let is_new_cover = |(by, write): (Origin, Write<'_>)| {
-            (by, write.stamp) == (origin, stamp) && is_covering(&write)
-        };
         // A put over a counter follows a reset with the same stamp. Together they are one change.
         let follows_reset =
             self.has_had_merge_writes && self.resets_of(first).any(|it| it.stamp == stamp);
         let by_reset = follows_reset.then(|| self.changes.retract(&key, origin.id, stamp));
         let old = by_reset.flatten().map_or(old, |change| change.old);
-        if concurrent
-            && let Some(conflict) = self.conflict(&key, first)
-            && !self.writes_of(first).any(is_new_cover)
-        {
+        if concurrent && let Some(conflict) = self.conflict(&key, first) {
             self.changes.push(MapChange::Conflict(Box::new(conflict)));
         }
         let new = self.latest_of(first).map(|reading| reading.to_value());
@@ -98,8 +92,11 @@ impl Map {
             {
                 return None;
             }
+            // Its dots also cover what the losers had replaced, which is older than it (rule M16).
             let covers = |(by, cover): (Origin, Write<'_>)| {
-                is_covering(&cover) && cover.replaces(by, origin, write.version)
+                is_covering(&cover)
+                    && cover.stamp < write.stamp
+                    && cover.replaces(by, origin, write.version)
             };
             let has_seen = |(by, later): (Origin, Write<'_>)| {
                 !is_covering(&later) && later.replaces(by, origin, write.version)
