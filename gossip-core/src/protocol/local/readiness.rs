@@ -102,6 +102,7 @@ pub(super) struct Tracker {
     /// Whether the application has set seeds after the start.
     has_late_seeds: bool,
     /// When the members that the node knows from its store have had time to answer.
+    #[cfg(feature = "store")]
     stored_members_deadline: Option<Instant>,
     /// Whether a new seed list waits for its first lookups.
     is_looking_up: bool,
@@ -253,6 +254,7 @@ impl Local {
         let has_seeds = tracker.is_looking_up || tracker.has_other_seeds(env);
         let deadlines = [
             tracker.answer_deadline.filter(|_| has_seeds),
+            #[cfg(feature = "store")]
             tracker.stored_members_deadline,
         ];
         deadlines.into_iter().flatten().max()
