@@ -5,14 +5,14 @@
 
 use alloc::vec::Vec;
 
-use postcard::take_from_bytes;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::codec;
 use crate::base::key_value::{MAX_KEY, MAX_VALUE};
 
 /// One write in a member's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(serde::Deserialize))]
 pub(crate) struct Entry<'a> {
     /// The sequence number that its writer assigned, starting at 1.
     pub(crate) version: u64,
@@ -26,7 +26,25 @@ pub(crate) struct Entry<'a> {
     pub(crate) value: Option<&'a [u8]>,
 }
 
-impl Entry<'_> {
+impl<'a> Entry<'a> {
+    /// Decodes a canonically encoded entry from the front of `bytes`. Returns it with the rest.
+    ///
+    /// Every lookup scans a log, and this is several times faster than a derived deserialiser.
+    #[inline(always)]
+    fn take(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
+        let mut reader = codec::Reader::new(bytes);
+        let entry = Self {
+            version: reader.varint()?,
+            age: reader.varint()?,
+            key: reader.bytes()?,
+            value: match reader.flag()? {
+                true => Some(reader.bytes()?),
+                false => None,
+            },
+        };
+        Some((entry, reader.rest()))
+    }
+
     /// Appends the encoded entry.
     pub(crate) fn append_to(&self, encoded: &mut Vec<u8>) {
         codec::append(encoded, self);
@@ -52,7 +70,7 @@ impl<'a> Entries<'a> {
         let mut last = after;
         let mut entries = Entries::new(encoded);
         while !entries.0.is_empty() {
-            let Some((entry, rest)) = codec::take::<Entry<'_>>(entries.0) else {
+            let Some((entry, rest)) = Entry::take(entries.0) else {
                 return false;
             };
             entries.0 = rest;
@@ -113,13 +131,14 @@ impl<'a> Entries<'a> {
 impl<'a> Iterator for Entries<'a> {
     type Item = Entry<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Entry<'a>> {
         if self.0.is_empty() {
             return None;
         }
-        let taken = take_from_bytes(self.0);
-        debug_assert!(taken.is_ok(), "a run is checked before it is read");
-        let (entry, rest) = taken.ok()?;
+        let taken = Entry::take(self.0);
+        debug_assert!(taken.is_some(), "a run is checked before it is read");
+        let (entry, rest) = taken?;
         debug_assert!(rest.len() < self.0.len(), "each step takes something");
         self.0 = rest;
         Some(entry)
@@ -162,6 +181,15 @@ mod tests {
         entry.append_to(&mut bytes);
         tombstone.append_to(&mut bytes);
         assert_eq!(Entries::new(&bytes).collect::<Vec<_>>(), [entry, tombstone]);
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn an_entry_is_decoded_as_its_derived_encoding_says(
+            bytes in proptest::collection::vec(proptest::sample::select(&[0, 1, 2, 0x80, 0xff]), 0..14),
+        ) {
+            proptest::prop_assert_eq!(Entry::take(&bytes), codec::take::<Entry<'_>>(&bytes));
+        }
     }
 
     #[test]

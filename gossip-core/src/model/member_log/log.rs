@@ -82,6 +82,19 @@ impl Log {
         self.entries().find(|entry| entry.key == key)?.value
     }
 
+    /// The values of several keys, from one scan.
+    pub(crate) fn get_each<const N: usize>(&self, keys: [&[u8]; N]) -> [Option<&[u8]>; N] {
+        let mut values = [None; N];
+        for entry in self.entries() {
+            for (key, value) in keys.iter().zip(&mut values) {
+                if entry.key == *key {
+                    *value = entry.value;
+                }
+            }
+        }
+        values
+    }
+
     /// The encoded size of the entry with this key, or 0.
     #[cfg(test)]
     pub(crate) fn size_of(&self, key: &[u8]) -> usize {

@@ -12,7 +12,7 @@ use crate::base::capability::Capability;
 use crate::base::identity::{Generation, Name, NodeId, is_reachable};
 use crate::base::time::{Instant, UnixTime};
 use crate::model::member_log::attribute::{
-    ADDRESS, CAPABILITIES, DATACENTER, Declared, NAME, SETTINGS, STATUS, decode_address,
+    ADDRESS, BRIDGE, CAPABILITIES, DATACENTER, Declared, NAME, SETTINGS, STATUS, decode_address,
     decode_settings, decode_up,
 };
 use crate::model::member_log::log::Log;
@@ -270,8 +270,14 @@ impl Record {
 
     /// How many neighbours the member observes.
     pub(crate) fn neighbours(&self) -> u8 {
-        self.settings()
-            .map_or(DEFAULT_NEIGHBOURS, |(neighbours, _)| neighbours)
+        neighbours_in(self.log.get(SETTINGS))
+    }
+
+    /// The member's neighbour count, the name of its datacenter, and whether it is a configured
+    /// bridge. Most logs have none of these entries, so a lookup of each would scan the whole log.
+    pub(super) fn topology(&self) -> (u8, &str, bool) {
+        let [settings, datacenter, bridge] = self.log.get_each([SETTINGS, DATACENTER, BRIDGE]);
+        (neighbours_in(settings), text(datacenter), bridge.is_some())
     }
 
     /// The member's address, if its log has a valid destination.
@@ -304,6 +310,11 @@ impl Record {
     pub(crate) fn display_name(&self) -> Name {
         Name::new(self.name()).unwrap_or_else(|_| Name::placeholder())
     }
+}
+
+fn neighbours_in(settings: Option<&[u8]>) -> u8 {
+    let decoded = settings.and_then(decode_settings);
+    decoded.map_or(DEFAULT_NEIGHBOURS, |(neighbours, _)| neighbours)
 }
 
 /// The methods that modify a record. Each takes a token that only the module owning those fields

@@ -49,7 +49,6 @@ use crate::base::origin::Origin;
 #[cfg(feature = "encryption")]
 use crate::base::replay_window::ReplayWindow;
 use crate::base::time::Instant;
-use crate::model::member_log::attribute::BRIDGE;
 use crate::model::member_log::log::{CompleteDelta, Log};
 use crate::model::member_log::table_hash::HashKey;
 use index::{Index, Slot, position};
@@ -526,16 +525,17 @@ impl Table {
         let Some(record) = self.records.get_mut(position(slot)) else {
             return;
         };
-        self.min_neighbours = self.min_neighbours.min(record.neighbours());
-        let datacenter = match record.datacenter() {
-            None | Some("") => DatacenterId::UNNAMED,
-            Some(name) => {
+        let (neighbours, datacenter, is_bridge) = record.topology();
+        self.min_neighbours = self.min_neighbours.min(neighbours);
+        let datacenter = match datacenter {
+            "" => DatacenterId::UNNAMED,
+            name => {
                 let [a, b, c, d, ..] = self.index.hash_text(name).to_le_bytes();
                 DatacenterId(u32::from_le_bytes([a, b, c, d]))
             }
         };
         let from = placement(record);
-        let to = (datacenter, record.log().get(BRIDGE).is_some());
+        let to = (datacenter, is_bridge);
         record.relocate(TableKey(()), to);
         let is = Position::of(record);
         if to == from && is == was {

@@ -91,33 +91,37 @@ pub(crate) fn set(
     key: &[u8],
     value: Option<&[u8]>,
 ) -> Result<(), CommandError> {
-    let own = members.own_log(env).filter(|own| own.get(key) != value);
-    let Some(own) = own else {
-        return Ok(());
-    };
-    check(env, own, key, value)?;
-    effects.publish(env, members, key, value);
-    collect_early(env, members);
+    if let Some(own) = members.own_log(env)
+        && check(env, own, key, value)?
+    {
+        effects.publish(env, members, key, value);
+        collect_early(env, members);
+    }
     Ok(())
 }
 
-/// Checks a write against the size limits.
-fn check(env: &Env, own: &Log, key: &[u8], value: Option<&[u8]>) -> Result<(), CommandError> {
-    let size = key.len().saturating_add(value.map_or(0, <[u8]>::len));
-    let limit = env.max_entry_bytes();
-    if size > limit {
-        return Err(CommandError::EntryTooLarge { size, limit });
-    }
+/// Returns whether a write changes the value, and if so checks it against the size limits.
+fn check(env: &Env, own: &Log, key: &[u8], value: Option<&[u8]>) -> Result<bool, CommandError> {
     // Tombstones do not count, since they are collected when live entries need the space.
     let mut exempt = 0_usize;
     let mut replaced = 0;
+    let mut old = None;
     for (entry, bytes) in own.entries().with_bytes() {
         if entry.value.is_none() || RESERVED_ENTRIES.contains(&entry.key) {
             exempt = exempt.saturating_add(bytes.len());
         }
         if entry.key == key {
             replaced = bytes.len();
+            old = entry.value;
         }
+    }
+    if old == value {
+        return Ok(false);
+    }
+    let size = key.len().saturating_add(value.map_or(0, <[u8]>::len));
+    let limit = env.max_entry_bytes();
+    if size > limit {
+        return Err(CommandError::EntryTooLarge { size, limit });
     }
     let size = own.size().saturating_sub(replaced);
     let size = size.saturating_add(own.size_of_next(env.age(), key, value));
@@ -127,7 +131,7 @@ fn check(env: &Env, own: &Log, key: &[u8], value: Option<&[u8]>) -> Result<(), C
     if value.is_some() && size > limit && size > own.size().saturating_sub(exempt) {
         return Err(CommandError::StateFull { size, limit });
     }
-    Ok(())
+    Ok(true)
 }
 
 fn max_state(env: &Env) -> usize {

@@ -1,5 +1,6 @@
 use super::*;
 use crate::base::hlc::Stamp;
+use crate::model::member_log::attribute::BRIDGE;
 use crate::model::member_log::attribute::DATACENTER;
 use proptest::prelude::*;
 use rand_chacha::ChaCha8Rng;
