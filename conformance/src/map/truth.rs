@@ -48,11 +48,9 @@ pub(super) struct Ledger {
     /// Whether the schedule has its own oracle, because it reuses dots.
     pub(super) is_unused: bool,
     pub(super) batches: Vec<Batch>,
-    /// The latest value that each origin has written under each key.
+    /// The latest value that each origin has written under each key. Its next write replaces that
+    /// (rule M2), even if it has dropped the value for a write that other replicas never receive.
     latest_own: BTreeMap<(Origin, String), Value>,
-    /// For each value, its writer's next write of the key. That write replaces the value (rule M2),
-    /// even if the writer had already dropped it for a write that other replicas do not know yet.
-    next_own: BTreeMap<Value, Dot>,
     /// Each tombstone that covers the losers of a readable value, with that value's write.
     covers: BTreeMap<Dot, Dot>,
     /// The contents of each section after each update, with the last write of that update.
@@ -169,15 +167,15 @@ impl Ledger {
     pub(super) fn wrote(&mut self, map: &Map, version: u64, before: &[Kept]) {
         let dot = (map.own(), version);
         let mut written = Self::of_all(map);
-        if let Some(write) = written.iter().find(|held| held.dot == dot)
-            && self.checks_batches
-        {
+        if let Some(write) = written.iter().find(|held| held.dot == dot) {
             let place = (dot.0, write.key.clone());
             let previous = match write.value {
                 Some(value) => self.latest_own.insert(place, value),
                 None => self.latest_own.remove(&place),
             };
-            self.next_own.extend(previous.map(|value| (value, dot)));
+            if let Some(value) = previous {
+                self.killers.entry(value).or_default().insert(dot);
+            }
         }
         // A TTL value stands for a delete at its expiry.
         let ends = |value: Value| self.expiries.contains_key(&value);
@@ -296,8 +294,7 @@ impl Ledger {
     /// Whether a replica that has received a value may no longer hold it: it knows a write that
     /// replaced the value, the value has a TTL, or its loss was reported.
     pub(super) fn may_lack(&self, value: Value, known: &Knowledge) -> bool {
-        let killers = self.killers.get(&value).into_iter().flatten();
-        let mut killers = killers.chain(self.next_own.get(&value));
+        let mut killers = self.killers.get(&value).into_iter().flatten();
         killers.any(|dot| self.knows(&known.some, *dot))
             || self.expiries.contains_key(&value)
             || self.dropped.contains(&value)
