@@ -556,6 +556,52 @@ fn a_repeatable_call_falls_back_to_the_next_owner() {
     assert_eq!(error, RequestError::Failed("no such document".into()));
 }
 
+/// Serves `work` with a task per request, and one resource that the tasks use in turn.
+async fn serve_in_turn(node: Handle, work: Duration) {
+    let mut server = node.serve("work").unwrap();
+    let mut free_at = node.now();
+    while let Some(request) = server.next().await {
+        free_at = free_at.max(node.now()) + work;
+        let node = node.clone();
+        Spawner::current().spawn(async move {
+            node.sleep(free_at - node.now()).await.unwrap();
+            request.reply("done");
+        });
+    }
+}
+
+/// Returns how many calls with a fallback fail.
+fn failed_fallbacks(cluster: &mut Simulation, owners: usize, rate: u32, seconds: u32) -> usize {
+    let mut callers = Callers::default();
+    for _ in 0..rate * seconds {
+        callers.start(cluster, 3, async move |node, number| {
+            node.call_any("work", number.to_string(), owners, "", SECOND)
+                .await
+        });
+        cluster.pass(SECOND / rate);
+    }
+    let ended = callers.ended();
+    ended.iter().filter(|it| it.result.is_err()).count()
+}
+
+#[test]
+fn fallbacks_do_not_keep_servers_overloaded_after_a_spike() {
+    for owners in [2, 3] {
+        let mut cluster = settle(Simulation::of(4).start(|_| async {}));
+        for server in 0..3 {
+            let node = cluster.handle(server);
+            cluster.spawn(server, serve_in_turn(node, 60 * MILLI));
+        }
+        cluster.pass(SECOND);
+        // The servers can answer 50 calls a second.
+        assert!(failed_fallbacks(&mut cluster, owners, 100, 4) > 0);
+        failed_fallbacks(&mut cluster, owners, 35, 20);
+        assert_eq!(failed_fallbacks(&mut cluster, owners, 35, 5), 0);
+        cluster.crash(0);
+        assert_eq!(failed_fallbacks(&mut cluster, owners, 10, 3), 0);
+    }
+}
+
 #[test]
 fn a_weight_that_is_set_before_serving_keeps_calls_away_but_not_requests() {
     let mut cluster = settle(Simulation::of(2).start(|_| async {}));

@@ -45,6 +45,11 @@ impl Callers {
         });
     }
 
+    /// The calls that have ended so far.
+    pub(crate) fn ended(self) -> Vec<Ended> {
+        self.ended.take()
+    }
+
     /// Waits for all calls, and returns them in the order of their starts.
     pub(crate) fn finish(self, cluster: &mut Simulation) -> Vec<Ended> {
         let started = usize::try_from(self.started).unwrap();

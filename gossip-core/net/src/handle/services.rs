@@ -77,7 +77,8 @@ impl Handle {
     /// serve the request,** so it must be safe to repeat.
     ///
     /// The next owner is asked as soon as one fails, also by its handler's error, or has used its
-    /// share of the remaining time. The first answer wins.
+    /// share of the remaining time. The first answer wins. While the topic's owners are slow but do
+    /// answer, that share is seven eighths, so that busy servers do not get each request twice.
     ///
     /// # Errors
     /// The first error after which an owner may have served the request, or else the first of all.

@@ -1,17 +1,16 @@
 //! Calls: requests to whichever member owns a key.
 
 use std::collections::BTreeMap;
-use std::future::{pending, poll_fn};
-use std::pin::Pin;
-use std::sync::{Mutex, PoisonError};
-use std::task::Poll;
+use std::future::pending;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use gossip_core::hosting::{HostedRequests, parse_topic};
 use gossip_core::placement::Ring;
 use gossip_core::util::part;
-use gossip_core::{CommandError, Instant, Key, NodeId, Value};
+use gossip_core::{CommandError, Key, Value};
 
+use super::fallback::Fallback;
 use crate::api::items::{RequestError, SendError};
 use crate::api::placement::Placement;
 use crate::handle::Handle;
@@ -39,7 +38,14 @@ pub(crate) struct Callees<'a> {
 ///
 /// It is no part of the node's state, because a watch refers to that.
 #[derive(Debug, Default)]
-pub(crate) struct Calls(Mutex<BTreeMap<String, Current<Ring>>>);
+pub(crate) struct Calls(Mutex<BTreeMap<String, Arc<CalledTopic>>>);
+
+/// What the calls of one topic share.
+#[derive(Debug)]
+struct CalledTopic {
+    ring: Current<Ring>,
+    fallback: Fallback,
+}
 
 impl Calls {
     /// Sends a request to the owners of a key, until a member has it or may have it. Run it in
@@ -67,14 +73,15 @@ impl Calls {
         let deadline = began + timeout;
         let mut backoff = MIN_CALL_BACKOFF;
         loop {
-            let ring = self.ring(handle, callees.topic)?;
+            let called = self.topic(handle, callees.topic)?;
+            let CalledTopic { ring, fallback } = &*called;
             let owner = ring.get().owner(callees.key);
             let result = match owner {
                 None => Err(no_owner(host)),
                 Some(_) if callees.owners > 1 => {
                     let owners = ring.get().owners(callees.key, callees.owners);
                     // Boxed, so that it does not enlarge the future of every call.
-                    Box::pin(first_answer(host, &owners, &topic, &payload, deadline)).await
+                    Box::pin(fallback.first_answer(host, &owners, &topic, &payload, deadline)).await
                 }
                 Some(owner) => {
                     let (topic, payload) = (topic.clone(), payload.clone());
@@ -107,18 +114,21 @@ impl Calls {
         }
     }
 
-    fn ring(&self, handle: &Handle, topic: &str) -> Result<Current<Ring>, SendError> {
-        let mut rings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(ring) = rings.get(topic) {
-            return Ok(ring.clone());
+    fn topic(&self, handle: &Handle, topic: &str) -> Result<Arc<CalledTopic>, SendError> {
+        let mut topics = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(called) = topics.get(topic) {
+            return Ok(Arc::clone(called));
         }
         parse_topic(topic)?;
-        if rings.len() >= MAX_CALLED_TOPICS {
-            rings.pop_last();
+        if topics.len() >= MAX_CALLED_TOPICS {
+            topics.pop_last();
         }
-        let ring = handle.watch_ring(Placement::serving(topic)).into_current();
-        rings.insert(topic.into(), ring.clone());
-        Ok(ring)
+        let called = Arc::new(CalledTopic {
+            ring: handle.watch_ring(Placement::serving(topic)).into_current(),
+            fallback: Fallback::default(),
+        });
+        topics.insert(topic.into(), Arc::clone(&called));
+        Ok(called)
     }
 }
 
@@ -133,56 +143,4 @@ fn no_owner(host: &Host) -> RequestError {
         // A server joins the ring only once its node is ready, and it may be on this node.
         RequestError::NotReady(state.gate.readiness())
     }
-}
-
-/// Asks each owner once the one before it has failed or has had its share of the time. The earlier
-/// requests stay open, because a slow owner may still be the first to answer.
-async fn first_answer(
-    host: &Host,
-    owners: &[NodeId],
-    topic: &Key,
-    payload: &Value,
-    deadline: Instant,
-) -> Result<Value, RequestError> {
-    let mut open = Vec::new();
-    let mut errors = Vec::new();
-    let mut unasked = owners.iter();
-    loop {
-        let time_left = deadline - host.now();
-        if let Some(owner) = unasked.next() {
-            let request = host.request_now(*owner, topic.clone(), payload.clone(), time_left);
-            open.push(Box::pin(request));
-        }
-        if open.is_empty() {
-            // The result must not call a retry safe if any owner may have served the request.
-            let error = errors.into_iter().min_by_key(RequestError::is_retry_safe);
-            return Err(error.unwrap_or(RequestError::NoServer));
-        }
-        let ended = first_to_end(&mut open);
-        let result = match u32::try_from(unasked.len()) {
-            Ok(0) | Err(_) => Some(ended.await),
-            Ok(later) => {
-                let share = part(time_left, later.saturating_add(1));
-                host.timeout(share, ended).await
-            }
-        };
-        match result {
-            Some(Ok(answer)) => return Ok(answer),
-            Some(Err(error)) => errors.push(error),
-            None => {}
-        }
-    }
-}
-
-/// Removes the first future that completes, and returns its output.
-fn first_to_end<F: Future>(futures: &mut Vec<Pin<Box<F>>>) -> impl Future<Output = F::Output> {
-    poll_fn(|cx| {
-        for (index, future) in futures.iter_mut().enumerate() {
-            if let Poll::Ready(output) = future.as_mut().poll(cx) {
-                drop(futures.remove(index));
-                return Poll::Ready(output);
-            }
-        }
-        Poll::Pending
-    })
 }
