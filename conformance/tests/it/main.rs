@@ -53,6 +53,7 @@ mod first_sync;
 mod fleet;
 mod floods;
 mod folding;
+mod freed_losers;
 mod freshness;
 mod gateways;
 mod identity;

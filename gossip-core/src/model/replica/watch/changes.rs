@@ -92,11 +92,12 @@ impl Map {
             {
                 return None;
             }
-            // Its dots also cover what the losers had replaced, which is older than it (rule M16).
-            let covers = |(by, cover): (Origin, Write<'_>)| {
+            // A loser's dot also covers its writer's earlier writes. The context may name what a
+            // loser had replaced too, but that is older than the tombstone (rule M16).
+            let covers = |(_, cover): (Origin, Write<'_>)| {
                 is_covering(&cover)
                     && cover.stamp < write.stamp
-                    && cover.replaces(by, origin, write.version)
+                    && cover.replaced().any(|dot| dot == (origin, write.version))
             };
             let has_seen = |(by, later): (Origin, Write<'_>)| {
                 !is_covering(&later) && later.replaces(by, origin, write.version)
