@@ -13,6 +13,7 @@ mod admission;
 mod ageing;
 mod agreement;
 mod applications;
+mod attribute_limits;
 mod backlogs;
 mod batching;
 mod bounds;

@@ -11,6 +11,7 @@ use crate::model::member_log::attribute::{
     CAPABILITIES, CHANNEL_MARKER, COORDINATE, LOG_TOMBSTONE_DIVISOR, MAP_WITNESS,
     MEMBERSHIP_SETTINGS, SEED_DUTY,
 };
+use crate::model::member_log::entry::Entry;
 use crate::model::member_log::log::Log;
 
 /// The entries that use the protocol's reserve, so that attributes never displace them.
@@ -26,7 +27,7 @@ const RESERVED_ENTRIES: [&[u8]; 6] = [
 /// Writes or deletes several attributes atomically.
 ///
 /// # Errors
-/// As for [`set`], for the first change that is rejected. Nothing is changed.
+/// As for [`set`]. Only the result must fit, not each step towards it. Nothing is changed.
 pub(crate) fn set_many(
     env: &Env,
     members: &mut Members,
@@ -43,13 +44,20 @@ pub(crate) fn set_many(
     let Some(mut trial) = members.own_log(env).cloned() else {
         return Ok(());
     };
-    for (key, value) in changes.clone() {
-        check(env, &trial, key, value)?;
-        trial.write(env.age(), key, value);
-    }
+    let before = live_size(&trial);
+    let mut writes = Vec::new();
     for (key, value) in changes {
-        set(env, members, effects, key, value)?;
+        if trial.get(key) != value {
+            check_entry(env, key, value)?;
+            trial.write(env.age(), key, value);
+            writes.push((key, value));
+        }
     }
+    check_growth(env, before, live_size(&trial))?;
+    for (key, value) in writes {
+        effects.publish(env, members, key, value);
+    }
+    collect_early(env, members);
     Ok(())
 }
 
@@ -91,47 +99,60 @@ pub(crate) fn set(
     key: &[u8],
     value: Option<&[u8]>,
 ) -> Result<(), CommandError> {
-    if let Some(own) = members.own_log(env)
-        && check(env, own, key, value)?
-    {
-        effects.publish(env, members, key, value);
-        collect_early(env, members);
-    }
-    Ok(())
-}
-
-/// Returns whether a write changes the value, and if so checks it against the size limits.
-fn check(env: &Env, own: &Log, key: &[u8], value: Option<&[u8]>) -> Result<bool, CommandError> {
-    // Tombstones do not count, since they are collected when live entries need the space.
-    let mut exempt = 0_usize;
-    let mut replaced = 0;
-    let mut old = None;
-    for (entry, bytes) in own.entries().with_bytes() {
-        if entry.value.is_none() || RESERVED_ENTRIES.contains(&entry.key) {
-            exempt = exempt.saturating_add(bytes.len());
-        }
+    let Some(own) = members.own_log(env) else {
+        return Ok(());
+    };
+    let (mut before, mut replaced, mut old) = (0_usize, 0, None);
+    for (entry, size) in counted_sizes(own) {
+        before = before.saturating_add(size);
         if entry.key == key {
-            replaced = bytes.len();
+            replaced = size;
             old = entry.value;
         }
     }
     if old == value {
-        return Ok(false);
+        return Ok(());
     }
+    check_entry(env, key, value)?;
+    if value.is_some() {
+        let added = own.size_of_next(env.age(), key, value);
+        let after = before.saturating_sub(replaced).saturating_add(added);
+        check_growth(env, before, after)?;
+    }
+    effects.publish(env, members, key, value);
+    collect_early(env, members);
+    Ok(())
+}
+
+/// Each entry with the bytes that count towards `max_state`. Tombstones have none, since they are
+/// collected when live entries need the space.
+fn counted_sizes(own: &Log) -> impl Iterator<Item = (Entry<'_>, usize)> {
+    own.entries().with_bytes().map(|(entry, bytes)| {
+        let is_exempt = entry.value.is_none() || RESERVED_ENTRIES.contains(&entry.key);
+        (entry, if is_exempt { 0 } else { bytes.len() })
+    })
+}
+
+fn live_size(own: &Log) -> usize {
+    counted_sizes(own).map(|(_, size)| size).sum()
+}
+
+fn check_entry(env: &Env, key: &[u8], value: Option<&[u8]>) -> Result<(), CommandError> {
     let size = key.len().saturating_add(value.map_or(0, <[u8]>::len));
     let limit = env.max_entry_bytes();
     if size > limit {
         return Err(CommandError::EntryTooLarge { size, limit });
     }
-    let size = own.size().saturating_sub(replaced);
-    let size = size.saturating_add(own.size_of_next(env.age(), key, value));
-    let size = size.saturating_sub(exempt);
+    Ok(())
+}
+
+/// A state that is over its limit may still shrink.
+fn check_growth(env: &Env, before: usize, size: usize) -> Result<(), CommandError> {
     let limit = max_state(env);
-    // A write that shrinks the state is allowed even if the state is over its limit.
-    if value.is_some() && size > limit && size > own.size().saturating_sub(exempt) {
+    if size > limit && size > before {
         return Err(CommandError::StateFull { size, limit });
     }
-    Ok(true)
+    Ok(())
 }
 
 fn max_state(env: &Env) -> usize {
