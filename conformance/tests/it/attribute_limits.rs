@@ -68,3 +68,11 @@ fn several_changes_fit_if_their_result_does() {
     cluster.command(0, set_many(&[("new", Some(1000)), ("f0", None)]));
     assert!(cluster.attribute(0, 0, "new").is_some());
 }
+
+#[test]
+fn a_huge_change_is_refused_as_soon_as_it_exceeds_the_limit() {
+    let names: Vec<_> = (0..3000).map(|number| format!("key {number}")).collect();
+    let changes: Vec<_> = names.iter().map(|name| (&**name, Some(10))).collect();
+    let refused = nearly_full().ask(0, set_many(&changes));
+    assert_matches!(refused, Err(CommandError::StateFull { size, limit }) if size < limit + 100);
+}

@@ -37,21 +37,33 @@ pub(crate) fn set_many(
     for (key, value) in changes {
         check_small(Some(key), value.as_ref())?;
     }
-    let changes = changes.iter().map(|(key, value)| {
-        let value = value.as_ref().map(Value::as_bytes);
-        (key.as_str().as_bytes(), value)
-    });
-    let Some(mut trial) = members.own_log(env).cloned() else {
+    let Some(own) = members.own_log(env) else {
         return Ok(());
     };
-    let before = live_size(&trial);
-    let mut writes = Vec::new();
-    for (key, value) in changes {
-        if trial.get(key) != value {
-            check_entry(env, key, value)?;
-            trial.write(env.age(), key, value);
-            writes.push((key, value));
+    let before = live_size(own);
+    let (mut keys, mut writes, mut added) = (Vec::new(), Vec::new(), 0_usize);
+    // The last change of a key wins.
+    for (key, value) in changes.iter().rev() {
+        let (key, value) = (key.as_str().as_bytes(), value.as_ref().map(Value::as_bytes));
+        let Err(at) = keys.binary_search(&key) else {
+            continue;
+        };
+        keys.insert(at, key);
+        if own.get(key) == value {
+            continue;
         }
+        check_entry(env, key, value)?;
+        if value.is_some() {
+            // This refuses a huge change before the trial, whose time is quadratic.
+            added = added.saturating_add(own.size_of_next(env.age(), key, value));
+            check_growth(env, before, added)?;
+        }
+        writes.push((key, value));
+    }
+    writes.reverse();
+    let mut trial = own.clone();
+    for (key, value) in &writes {
+        trial.write(env.age(), key, *value);
     }
     check_growth(env, before, live_size(&trial))?;
     for (key, value) in writes {
