@@ -279,10 +279,16 @@ impl Map {
         let losers = self
             .writes_of(first)
             .filter(|(origin, write)| is_loser(*origin, write));
-        let Some(stamp) = losers.map(|(_, write)| write.stamp.previous()).min() else {
+        let losers: SmallVec<_, 4> = losers.collect();
+        let Some(stamp) = losers.iter().map(|(_, it)| it.stamp.previous()).min() else {
             return false;
         };
-        let dots = self.context_of(first, Replaces::Context, is_loser);
+        let mut dots = self.context_of(first, Replaces::Context, is_loser);
+        // What a loser with a TTL has replaced can be the later write, and would pass for a loser.
+        if losers.iter().any(|(_, it)| it.lifetime.is_some()) {
+            dots.retain(|dot| losers.iter().any(|(origin, _)| *origin == dot.0));
+        }
+        drop(losers);
         // The grace period of the new tombstone starts now.
         let age = (self.wall.as_millis()).saturating_sub(stamp.time().as_millis());
         let put = Put {
