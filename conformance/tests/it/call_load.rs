@@ -603,6 +603,28 @@ fn fallbacks_do_not_keep_servers_overloaded_after_a_spike() {
 }
 
 #[test]
+fn a_slow_service_that_is_not_busy_still_falls_back_after_a_crash() {
+    let mut cluster = settle(Simulation::of(4).start(|_| async {}));
+    for server in 0..3 {
+        let node = cluster.handle(server);
+        cluster.spawn(server, async move {
+            let mut requests = node.serve("work").unwrap();
+            while let Some(request) = requests.next().await {
+                let node = node.clone();
+                Spawner::current().spawn(async move {
+                    node.sleep(400 * MILLI).await.unwrap();
+                    request.reply("done");
+                });
+            }
+        });
+    }
+    cluster.pass(SECOND);
+    assert_eq!(failed_fallbacks(&mut cluster, 3, 20, 3), 0);
+    cluster.crash(0);
+    assert_eq!(failed_fallbacks(&mut cluster, 3, 20, 4), 0);
+}
+
+#[test]
 fn a_weight_that_is_set_before_serving_keeps_calls_away_but_not_requests() {
     let mut cluster = settle(Simulation::of(2).start(|_| async {}));
     let (server, client) = (cluster.handle(0), cluster.handle(1));

@@ -77,8 +77,9 @@ impl Handle {
     /// serve the request,** so it must be safe to repeat.
     ///
     /// The next owner is asked as soon as one fails, also by its handler's error, or has used its
-    /// share of the remaining time. The first answer wins. While the topic's owners are slow but do
-    /// answer, that share is seven eighths, so that busy servers do not get each request twice.
+    /// share of the remaining time. The first answer wins. The share is at least a quarter more than
+    /// the topic's recent answers have taken, so that busy servers do not get each request twice.
+    /// While those take well over half of the timeout, only a failure leads to the next owner.
     ///
     /// # Errors
     /// The first error after which an owner may have served the request, or else the first of all.

@@ -2,11 +2,11 @@
 //!
 //! An owner that has had its share of the time may have crashed, or may only be busy. Asking the
 //! next one doubles the load of busy servers, which keeps them slow after an overload has ended. So
-//! while slow first owners keep answering first, each owner gets nearly all the time that is left.
+//! an owner also gets a little more time than the topic's recent answers have taken.
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -16,19 +16,24 @@ use gossip_core::{Instant, Key, NodeId, Value};
 use crate::api::items::RequestError;
 use crate::host::state::Host;
 
-/// What a slow answer of the first owner adds to the score. Any other call subtracts one, so the
-/// score rises if more than one call in five has such an answer.
-const SLOW_ANSWER_SCORE: u8 = 4;
-/// The score from which a topic's servers count as busy.
-const MIN_BUSY_SCORE: u8 = 8;
-const MAX_SCORE: u8 = 2 * MIN_BUSY_SCORE;
-/// A busy owner leaves one in this many parts of the time to the next ones.
-const BUSY_TIME_PARTS: u32 = 8;
+/// An owner gets at least this multiple of the usual time of an answer.
+const PATIENCE: f64 = 1.25;
+/// The weight of the latest answer in the usual time.
+const LATEST_WEIGHT: f64 = 0.25;
+/// The usual time is forgotten after this many timeouts without an answer.
+const REMEMBERED_TIMEOUTS: u32 = 10;
+/// A further owner is asked only while this multiple of the usual time is left.
+const MIN_TIME_LEFT: f64 = 0.75;
 
-/// How the recent calls of one topic have ended.
+/// How long the answers of one topic take.
 #[derive(Debug, Default)]
-pub(super) struct Fallback {
-    score: AtomicU8,
+pub(super) struct Fallback(Mutex<Option<UsualTime>>);
+
+#[derive(Clone, Copy, Debug)]
+struct UsualTime {
+    /// A moving average, as a fraction of the timeout, because calls differ in both.
+    fraction: f64,
+    known_until: Instant,
 }
 
 impl Fallback {
@@ -42,35 +47,31 @@ impl Fallback {
         payload: &Value,
         deadline: Instant,
     ) -> Result<Value, RequestError> {
-        let began = host.now();
-        let slow_at = began + equal_share(deadline - began, owners.len());
+        let timeout = deadline - host.now();
         let mut open = Vec::new();
         let mut errors = Vec::new();
-        let mut unasked = owners.iter().enumerate();
+        let mut unasked = owners.iter();
         loop {
-            let time_left = deadline - host.now();
-            if let Some((rank, owner)) = unasked.next() {
+            let now = host.now();
+            let time_left = deadline - now;
+            if let Some(owner) = unasked.next() {
                 let request = host.request_now(*owner, topic.clone(), payload.clone(), time_left);
-                open.push((rank, Box::pin(request)));
+                open.push(Box::pin(async move { (now, request.await) }));
             }
             if open.is_empty() {
-                self.record(|score| score.saturating_sub(1));
                 // The result must not call a retry safe if any owner may have served the request.
                 let error = errors.into_iter().min_by_key(RequestError::is_retry_safe);
                 return Err(error.unwrap_or(RequestError::NoServer));
             }
             let ended = first_to_end(&mut open);
-            let result = match unasked.len() {
-                0 => Some(ended.await),
-                later => host.timeout(self.wait(time_left, later), ended).await,
+            let usual = timeout.mul_f64(self.usual_fraction(now).unwrap_or(0.0));
+            let result = match time_to_next(time_left, unasked.len(), usual) {
+                Some(wait) => host.timeout(wait, ended).await,
+                None => Some(ended.await),
             };
             match result {
-                Some((0, Ok(answer))) if host.now() > slow_at => {
-                    self.record(|score| score.saturating_add(SLOW_ANSWER_SCORE).min(MAX_SCORE));
-                    return Ok(answer);
-                }
-                Some((_, Ok(answer))) => {
-                    self.record(|score| score.saturating_sub(1));
+                Some((asked_at, Ok(answer))) => {
+                    self.on_answer(host.now(), asked_at, timeout);
                     return Ok(answer);
                 }
                 Some((_, Err(error))) => errors.push(error),
@@ -79,34 +80,37 @@ impl Fallback {
         }
     }
 
-    /// The time until the next of the `later` owners is asked.
-    fn wait(&self, time_left: Duration, later: usize) -> Duration {
-        if self.score.load(Ordering::Relaxed) >= MIN_BUSY_SCORE {
-            time_left.saturating_sub(part(time_left, BUSY_TIME_PARTS))
-        } else {
-            equal_share(time_left, later.saturating_add(1))
-        }
+    fn usual_fraction(&self, now: Instant) -> Option<f64> {
+        let usual = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
+        (now < usual.known_until).then_some(usual.fraction)
     }
 
-    fn record(&self, change: impl FnMut(u8) -> u8) {
-        self.score
-            .update(Ordering::Relaxed, Ordering::Relaxed, change);
+    fn on_answer(&self, now: Instant, asked_at: Instant, timeout: Duration) {
+        // The minimum also replaces the NaN that a timeout of zero gives.
+        let latest = (now - asked_at).div_duration_f64(timeout).min(1.0);
+        let earlier = self.usual_fraction(now).unwrap_or(latest);
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(UsualTime {
+            fraction: earlier + (latest - earlier) * LATEST_WEIGHT,
+            known_until: now + timeout.saturating_mul(REMEMBERED_TIMEOUTS),
+        });
     }
 }
 
-fn equal_share(time: Duration, owners: usize) -> Duration {
-    part(time, u32::try_from(owners).unwrap_or(u32::MAX))
+/// How long to wait before the next of the `later` owners is asked. `None` if there is none, or if
+/// it would have too little time to answer.
+fn time_to_next(time_left: Duration, later: usize, usual: Duration) -> Option<Duration> {
+    let later = u32::try_from(later).ok().filter(|it| *it > 0)?;
+    let wait = part(time_left, later.saturating_add(1)).max(usual.mul_f64(PATIENCE));
+    (time_left.checked_sub(wait)? >= usual.mul_f64(MIN_TIME_LEFT)).then_some(wait)
 }
 
-/// Removes the first future that completes, and returns its rank and its output.
-fn first_to_end<F: Future>(
-    futures: &mut Vec<(usize, Pin<Box<F>>)>,
-) -> impl Future<Output = (usize, F::Output)> {
+/// Removes the first future that completes, and returns its output.
+fn first_to_end<F: Future>(futures: &mut Vec<Pin<Box<F>>>) -> impl Future<Output = F::Output> {
     poll_fn(|cx| {
-        for (index, (_, future)) in futures.iter_mut().enumerate() {
+        for (index, future) in futures.iter_mut().enumerate() {
             if let Poll::Ready(output) = future.as_mut().poll(cx) {
-                let (rank, _) = futures.remove(index);
-                return Poll::Ready((rank, output));
+                drop(futures.remove(index));
+                return Poll::Ready(output);
             }
         }
         Poll::Pending
