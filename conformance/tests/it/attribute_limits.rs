@@ -70,9 +70,9 @@ fn several_changes_fit_if_their_result_does() {
 }
 
 #[test]
-fn a_huge_change_is_refused_as_soon_as_it_exceeds_the_limit() {
+fn a_huge_change_is_refused_before_all_of_it_is_tried() {
     let names: Vec<_> = (0..3000).map(|number| format!("key {number}")).collect();
     let changes: Vec<_> = names.iter().map(|name| (&**name, Some(10))).collect();
     let refused = nearly_full().ask(0, set_many(&changes));
-    assert_matches!(refused, Err(CommandError::StateFull { size, limit }) if size < limit + 100);
+    assert_matches!(refused, Err(CommandError::StateFull { size, limit }) if size < 4 * limit);
 }

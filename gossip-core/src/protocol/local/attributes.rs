@@ -37,33 +37,23 @@ pub(crate) fn set_many(
     for (key, value) in changes {
         check_small(Some(key), value.as_ref())?;
     }
-    let Some(own) = members.own_log(env) else {
+    let Some(mut trial) = members.own_log(env).cloned() else {
         return Ok(());
     };
-    let before = live_size(own);
-    let (mut keys, mut writes, mut added) = (Vec::new(), Vec::new(), 0_usize);
-    // The last change of a key wins.
-    for (key, value) in changes.iter().rev() {
+    let before = live_size(&trial);
+    // No change that fits gets this far, and each write takes time in proportion to the log.
+    let hopeless = max_state(env)
+        .saturating_mul(2)
+        .saturating_add(trial.size());
+    let mut writes = Vec::new();
+    for (key, value) in changes {
         let (key, value) = (key.as_str().as_bytes(), value.as_ref().map(Value::as_bytes));
-        let Err(at) = keys.binary_search(&key) else {
-            continue;
-        };
-        keys.insert(at, key);
-        if own.get(key) == value {
-            continue;
+        if trial.get(key) != value {
+            check_entry(env, key, value)?;
+            trial.write(env.age(), key, value);
+            check_growth(env, hopeless, trial.size())?;
+            writes.push((key, value));
         }
-        check_entry(env, key, value)?;
-        if value.is_some() {
-            // This refuses a huge change before the trial, whose time is quadratic.
-            added = added.saturating_add(own.size_of_next(env.age(), key, value));
-            check_growth(env, before, added)?;
-        }
-        writes.push((key, value));
-    }
-    writes.reverse();
-    let mut trial = own.clone();
-    for (key, value) in &writes {
-        trial.write(env.age(), key, *value);
     }
     check_growth(env, before, live_size(&trial))?;
     for (key, value) in writes {
@@ -158,10 +148,10 @@ fn check_entry(env: &Env, key: &[u8], value: Option<&[u8]>) -> Result<(), Comman
     Ok(())
 }
 
-/// A state that is over its limit may still shrink.
-fn check_growth(env: &Env, before: usize, size: usize) -> Result<(), CommandError> {
+/// Refuses a size above both `max_state` and `allowed`. A state over its limit may thus shrink.
+fn check_growth(env: &Env, allowed: usize, size: usize) -> Result<(), CommandError> {
     let limit = max_state(env);
-    if size > limit && size > before {
+    if size > limit && size > allowed {
         return Err(CommandError::StateFull { size, limit });
     }
     Ok(())
