@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::future::pending;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use gossip_core::hosting::{HostedRequests, parse_topic};
@@ -10,7 +10,7 @@ use gossip_core::placement::Ring;
 use gossip_core::util::part;
 use gossip_core::{CommandError, Key, Value};
 
-use super::fallback::Fallback;
+use super::fallback::first_answer;
 use crate::api::items::{RequestError, SendError};
 use crate::api::placement::Placement;
 use crate::handle::Handle;
@@ -38,14 +38,7 @@ pub(crate) struct Callees<'a> {
 ///
 /// It is no part of the node's state, because a watch refers to that.
 #[derive(Debug, Default)]
-pub(crate) struct Calls(Mutex<BTreeMap<String, Arc<CalledTopic>>>);
-
-/// What the calls of one topic share.
-#[derive(Debug)]
-struct CalledTopic {
-    ring: Current<Ring>,
-    fallback: Fallback,
-}
+pub(crate) struct Calls(Mutex<BTreeMap<String, Current<Ring>>>);
 
 impl Calls {
     /// Sends a request to the owners of a key, until a member has it or may have it. Run it in
@@ -73,15 +66,14 @@ impl Calls {
         let deadline = began + timeout;
         let mut backoff = MIN_CALL_BACKOFF;
         loop {
-            let called = self.topic(handle, callees.topic)?;
-            let CalledTopic { ring, fallback } = &*called;
+            let ring = self.ring(handle, callees.topic)?;
             let owner = ring.get().owner(callees.key);
             let result = match owner {
                 None => Err(no_owner(host)),
                 Some(_) if callees.owners > 1 => {
                     let owners = ring.get().owners(callees.key, callees.owners);
                     // Boxed, so that it does not enlarge the future of every call.
-                    Box::pin(fallback.first_answer(host, &owners, &topic, &payload, deadline)).await
+                    Box::pin(first_answer(host, &owners, &topic, &payload, deadline)).await
                 }
                 Some(owner) => {
                     let (topic, payload) = (topic.clone(), payload.clone());
@@ -114,21 +106,18 @@ impl Calls {
         }
     }
 
-    fn topic(&self, handle: &Handle, topic: &str) -> Result<Arc<CalledTopic>, SendError> {
-        let mut topics = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(called) = topics.get(topic) {
-            return Ok(Arc::clone(called));
+    fn ring(&self, handle: &Handle, topic: &str) -> Result<Current<Ring>, SendError> {
+        let mut rings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(ring) = rings.get(topic) {
+            return Ok(ring.clone());
         }
         parse_topic(topic)?;
-        if topics.len() >= MAX_CALLED_TOPICS {
-            topics.pop_last();
+        if rings.len() >= MAX_CALLED_TOPICS {
+            rings.pop_last();
         }
-        let called = Arc::new(CalledTopic {
-            ring: handle.watch_ring(Placement::serving(topic)).into_current(),
-            fallback: Fallback::default(),
-        });
-        topics.insert(topic.into(), Arc::clone(&called));
-        Ok(called)
+        let ring = handle.watch_ring(Placement::serving(topic)).into_current();
+        rings.insert(topic.into(), ring.clone());
+        Ok(ring)
     }
 }
 
