@@ -602,26 +602,43 @@ fn fallbacks_do_not_keep_servers_overloaded_after_a_spike() {
     }
 }
 
+/// Serves `work` with tasks that take 400 ms, and counts them.
+fn serve_slowly(cluster: &mut Simulation, server: usize, served: &Rc<RefCell<u32>>) {
+    let (node, served) = (cluster.handle(server), Rc::clone(served));
+    cluster.spawn(server, async move {
+        let mut requests = node.serve("work").unwrap();
+        while let Some(request) = requests.next().await {
+            *served.borrow_mut() += 1;
+            let node = node.clone();
+            Spawner::current().spawn(async move {
+                node.sleep(400 * MILLI).await.unwrap();
+                request.reply("done");
+            });
+        }
+    });
+}
+
 #[test]
-fn a_slow_service_that_is_not_busy_still_falls_back_after_a_crash() {
+fn a_slow_owner_is_passed_over_only_after_its_crash() {
     let mut cluster = settle(Simulation::of(4).start(|_| async {}));
-    for server in 0..3 {
-        let node = cluster.handle(server);
-        cluster.spawn(server, async move {
-            let mut requests = node.serve("work").unwrap();
-            while let Some(request) = requests.next().await {
-                let node = node.clone();
-                Spawner::current().spawn(async move {
-                    node.sleep(400 * MILLI).await.unwrap();
-                    request.reply("done");
-                });
-            }
-        });
-    }
+    let served = Rc::default();
+    // The caller is an owner too.
+    (0..4).for_each(|server| serve_slowly(&mut cluster, server, &served));
     cluster.pass(SECOND);
     assert_eq!(failed_fallbacks(&mut cluster, 3, 20, 3), 0);
+    cluster.pass(SECOND);
+    assert_eq!(*served.borrow(), 60);
     cluster.crash(0);
     assert_eq!(failed_fallbacks(&mut cluster, 3, 20, 4), 0);
+}
+
+#[test]
+fn an_owner_that_takes_no_request_is_passed_over_in_time() {
+    let mut cluster = settle(Simulation::of(4).start(|_| async {}));
+    let _stuck = cluster.handle(0).serve("work").unwrap();
+    serve_slowly(&mut cluster, 1, &Rc::default());
+    cluster.pass(SECOND);
+    assert_eq!(failed_fallbacks(&mut cluster, 2, 10, 3), 0);
 }
 
 #[test]

@@ -56,6 +56,10 @@ pub trait HostedRequests {
     /// Takes the result of a request that has ended.
     fn poll_request_result(&mut self) -> Option<(QueryId, Result<Value, NoAnswer>)>;
 
+    /// When the target of an open request last showed that it runs, if it has taken that request or
+    /// is receiving it. Call it every `period`: it asks the target if that was longer ago.
+    fn probe_request(&mut self, now: Instant, id: QueryId, period: Duration) -> Option<Instant>;
+
     /// Ends an open query without an event or a result.
     fn cancel_query(&mut self, id: QueryId);
 
@@ -156,6 +160,15 @@ impl HostedRequests for Node {
 
     fn poll_request_result(&mut self) -> Option<(QueryId, Result<Value, NoAnswer>)> {
         self.queries.requester.poll_result()
+    }
+
+    fn probe_request(&mut self, now: Instant, id: QueryId, period: Duration) -> Option<Instant> {
+        self.advance(now);
+        let requester = &mut self.queries.requester;
+        let last = requester.probe(&self.env, &self.members, &mut self.effects, id, period);
+        self.settle();
+        self.apply_effects();
+        last
     }
 
     fn cancel_query(&mut self, id: QueryId) {

@@ -60,6 +60,8 @@ impl Queries {
             return self.on_request(env, members, effects, source, access, request);
         }
         let requester = &mut self.requester;
+        #[cfg(feature = "unstable-hosting")]
+        requester.on_any_response(env.now, sender.id);
         match datagram.message {
             Message::Answer { ticket } => {
                 requester.on_answer(env, effects, sender.id, ticket, body)
@@ -173,6 +175,8 @@ impl Queries {
 
     /// Forgets the incoming requests that have expired, and frees unused memory.
     pub(crate) fn on_round(&mut self, env: &Env) {
+        #[cfg(feature = "unstable-hosting")]
+        self.requester.forget_old_responses(env.now);
         self.requester.release_if_idle();
         self.responder.on_round(env);
         self.deferred.expire(env.now);

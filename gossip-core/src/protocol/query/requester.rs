@@ -11,6 +11,8 @@
 
 #[cfg(feature = "unstable-hosting")]
 mod doubt;
+#[cfg(feature = "unstable-hosting")]
+mod probing;
 mod responses;
 mod transmission;
 
@@ -68,6 +70,8 @@ struct Open {
     /// The results that [`Requester::poll_result`] has yet to return.
     #[cfg(feature = "unstable-hosting")]
     results: VecDeque<(QueryId, Result<Value, NoAnswer>)>,
+    #[cfg(feature = "unstable-hosting")]
+    last_responses: probing::LastResponses,
 }
 
 /// How a query reports what happens to it.

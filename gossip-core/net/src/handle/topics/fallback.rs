@@ -1,8 +1,8 @@
 //! Asks a key's owners in turn, for a call that is safe to repeat.
 //!
 //! An owner that takes long may have crashed, or may only be busy. Asking the next one would double
-//! the load of busy servers, and keep them slow long after an overload has ended. So a slow owner is
-//! pinged, and passed over only if its node is silent. One that cannot keep up refuses instead.
+//! the load of busy servers, and keep them slow long after an overload has ended. So an owner is
+//! passed over only if it has not taken the request, or has fallen silent since (rule Q13).
 
 use std::future::{pending, poll_fn};
 use std::pin::{Pin, pin};
@@ -14,9 +14,12 @@ use gossip_core::{Instant, Key, NodeId, Value};
 
 use crate::api::items::RequestError;
 use crate::host::state::Host;
+use crate::host::waiters::{Interest, WaiterId};
+use crate::host::waits::Waiter;
 
-/// The topic that a node answers by itself (rule Q9).
-const PING_TOPIC: &str = "gossip/ping";
+/// An owner is probed after each such part of its share of the time.
+const PROBES_PER_SHARE: u32 = 8;
+const MIN_PROBE_PERIOD: Duration = Duration::from_millis(1);
 
 /// Asks each owner once the one before it has failed or fallen silent. The earlier requests stay
 /// open, because an owner that has paused may still be the first to answer.
@@ -32,10 +35,14 @@ pub(super) async fn first_answer(
     let mut unasked = owners.iter();
     loop {
         let time_left = deadline - host.now();
-        let owner = unasked.next();
-        if let Some(owner) = owner {
-            let request = host.request_now(*owner, topic.clone(), payload.clone(), time_left);
-            open.push(Box::pin(request));
+        let mut asked = None;
+        if let Some(owner) = unasked.next() {
+            let waiter = Waiter::new(host, Interest::Item);
+            asked = Some(waiter.id());
+            open.push(Box::pin(async move {
+                host.request_as(&waiter, *owner, topic.clone(), payload.clone(), time_left)
+                    .await
+            }));
         }
         if open.is_empty() {
             // The result must not call a retry safe if any owner may have served the request.
@@ -44,10 +51,10 @@ pub(super) async fn first_answer(
         }
         let later = u32::try_from(unasked.len()).unwrap_or(u32::MAX);
         let silence = async {
-            match owner {
-                Some(owner) if later > 0 => {
+            match asked {
+                Some(caller) if later > 0 => {
                     let share = part(time_left, later.saturating_add(1));
-                    silence_of(host, *owner, share).await;
+                    silence_of(host, caller, share).await;
                 }
                 _ => pending().await,
             }
@@ -60,17 +67,28 @@ pub(super) async fn first_answer(
     }
 }
 
-/// Completes once a member has not answered a ping. For one that has already crashed, that takes
-/// its `share` of the time. The first half passes without a ping, so a quick call needs none.
-async fn silence_of(host: &Host, member: NodeId, share: Duration) {
-    let half = part(share, 2);
-    while let Ok(topic) = Key::new(PING_TOPIC) {
-        host.timeout(half, pending::<()>()).await;
-        let ping = host.request_now(member, topic, Value::default(), half);
-        match ping.await {
-            // Without `answer_diagnostics`, a node may reject the ping.
-            Ok(_) | Err(RequestError::Refused | RequestError::Failed(_)) => {}
-            Err(_) => return,
+/// Completes once the target of a request has not taken it within its `share` of the time, or has
+/// been silent for half of that since. A distant target may be silent for the whole share.
+async fn silence_of(host: &Host, caller: WaiterId, share: Duration) {
+    let period = part(share, PROBES_PER_SHARE).max(MIN_PROBE_PERIOD);
+    let began = host.now();
+    let mut limit = began + share;
+    let mut allowed_silence = None;
+    loop {
+        host.timeout(period.min(limit - host.now()), pending::<()>())
+            .await;
+        let mut state = host.lock();
+        if !state.is_running() {
+            return;
+        }
+        let now = state.now();
+        if let Some(last) = state.probe_request(caller, period) {
+            // The time to the first sign of life includes a round trip.
+            let first = (now - began).saturating_mul(2).clamp(part(share, 2), share);
+            limit = limit.max(last + *allowed_silence.get_or_insert(first));
+        }
+        if limit <= now {
+            return;
         }
     }
 }

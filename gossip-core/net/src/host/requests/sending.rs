@@ -70,6 +70,15 @@ impl State {
             .map_err(|error| SendError::from(error).into())
     }
 
+    /// As [`HostedRequests::probe_request`].
+    pub(crate) fn probe_request(&mut self, caller: WaiterId, period: Duration) -> Option<Instant> {
+        let id = QueryId(self.router.random_id(caller));
+        let now = self.now();
+        let last = self.node.probe_request(now, id, period);
+        self.request_turn();
+        last
+    }
+
     fn is_waiting_for_slot(&self, caller: WaiterId, lane: Option<&RequestLane>) -> bool {
         let queue = lane.and_then(|lane| self.requests.waiting.get(lane));
         queue.is_some_and(|it| it.contains_key(&caller))
@@ -260,7 +269,22 @@ impl Host {
         timeout: Duration,
     ) -> Result<Value, RequestError> {
         let waiter = Waiter::new(self, Interest::Item);
-        let mut wait = RequestWait::begin(&waiter, to, topic, payload, timeout)?;
+        self.request_as(&waiter, to, topic, payload, timeout).await
+    }
+
+    /// Like [`Host::request_now`], with a waiter by whose id the request can be probed.
+    ///
+    /// # Errors
+    /// The reason why there is no answer.
+    pub(crate) async fn request_as(
+        &self,
+        waiter: &Waiter,
+        to: NodeId,
+        topic: Key,
+        payload: Value,
+        timeout: Duration,
+    ) -> Result<Value, RequestError> {
+        let mut wait = RequestWait::begin(waiter, to, topic, payload, timeout)?;
         if wait.lane.is_some() {
             if let Some(outcome) = self.timeout(timeout, wait.outcome()).await {
                 return decode(outcome?);

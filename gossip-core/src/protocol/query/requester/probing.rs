@@ -1,0 +1,69 @@
+//! Finds out whether the target of a slow request is still working on it (rule Q13).
+
+use alloc::collections::BTreeMap;
+use core::time::Duration;
+
+use super::{Form, Requester, TargetState};
+use crate::base::identity::NodeId;
+use crate::base::query_id::QueryId;
+use crate::base::time::Instant;
+use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing};
+
+/// No request lasts longer, so an older response says nothing about one.
+const MAX_RESPONSE_AGE: Duration = Duration::from_secs(66);
+
+/// When each probed member last responded to any request. Its other responses spare the probes, so
+/// many slow requests to one member cost little.
+#[derive(Debug, Default)]
+pub(super) struct LastResponses(BTreeMap<NodeId, Option<Instant>>);
+
+impl Requester {
+    pub(in super::super) fn on_any_response(&mut self, now: Instant, from: NodeId) {
+        if let Some(last) = self.open.last_responses.0.get_mut(&from) {
+            *last = Some(now);
+        }
+    }
+
+    pub(in super::super) fn forget_old_responses(&mut self, now: Instant) {
+        let members = &mut self.open.last_responses.0;
+        members.retain(|_, last| last.is_some_and(|at| now - at < MAX_RESPONSE_AGE));
+    }
+
+    /// When the target last responded, if it has taken the request or is receiving it. Unless that
+    /// was within `period`, the request is sent again, which draws a receipt.
+    pub(crate) fn probe(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        id: QueryId,
+        period: Duration,
+    ) -> Option<Instant> {
+        let query = self.open.queries.get(self.open.numbers.get(&id)?)?;
+        let target = query.targets.first()?;
+        let is_uploading = query.form == Form::Large && !query.is_sent;
+        let is_served = query.slots.is_none() || query.answer.is_some() || is_uploading;
+        if target.id == env.own_id {
+            return is_served.then_some(env.now);
+        }
+        let last = self.open.last_responses.0.entry(target.id).or_default();
+        let last = last.filter(|_| is_served);
+        if let TargetState::Awaited(attempt) = target.state
+            && last.is_none_or(|at| env.now - at >= period)
+        {
+            if attempt.times > 1 {
+                // Counting it would lengthen the wait for a lost answer.
+                effects.send(Outgoing::Query(QueryOutgoing::Ask {
+                    to: target.id,
+                    ticket: self.tickets.ticket(query.time, attempt.number),
+                    attempt: attempt.times,
+                }));
+            } else {
+                self.schedule.remove(&attempt);
+                self.send(env, members, effects, attempt);
+                self.on_due(env, members, effects);
+            }
+        }
+        last
+    }
+}
