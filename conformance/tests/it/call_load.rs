@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use conformance::service::{Simulation, Spawner};
+use conformance::sim::network::Delay;
 use conformance::testkit::{MILLI, SECOND};
 use futures_lite::StreamExt;
 use gossip_core::MAX_QUERIES;
@@ -630,6 +631,38 @@ fn a_slow_owner_is_passed_over_only_after_its_crash() {
     assert_eq!(*served.borrow(), 60);
     cluster.crash(0);
     assert_eq!(failed_fallbacks(&mut cluster, 3, 20, 4), 0);
+}
+
+#[test]
+fn a_call_with_a_fallback_sends_its_payload_no_more_often_than_another() {
+    let [plain, with_fallback] = [1, 3].map(|owners| {
+        let distant = Simulation::of(4).delay(Delay::uniform(50 * MILLI, 51 * MILLI));
+        let mut cluster = settle(distant.start(|_| async {}));
+        for server in 0..3 {
+            let node = cluster.handle(server);
+            cluster.spawn(server, serve_in_turn(node, MILLI));
+        }
+        cluster.pass(SECOND);
+        let mut callers = Callers::default();
+        for _ in 0..600 {
+            callers.start(&mut cluster, 3, async move |node, number| {
+                node.call_any("work", number.to_string(), owners, [0; 900], SECOND)
+                    .await
+            });
+            cluster.pass(5 * MILLI);
+        }
+        assert!(
+            callers
+                .finish(&mut cluster)
+                .iter()
+                .all(|it| it.result.is_ok())
+        );
+        cluster.handle(3).read(|node| node.metrics().bytes_out)
+    });
+    assert!(
+        10 * with_fallback < 11 * plain,
+        "{with_fallback} and {plain}"
+    );
 }
 
 #[test]

@@ -684,6 +684,7 @@ pub(super) fn others() -> Vec<Part> {
     parts.extend([ModeTag::Push, ModeTag::Pull, ModeTag::PushPull].map(|mode| trace(&mode)));
     parts.push(trace(&request::Wanted::SmallAnswer));
     parts.push(trace(&request::Wanted::ReceiptAndAnswer));
+    parts.push(trace(&request::Wanted::EarlyReceiptAndAnswer));
     parts.extend([Progress::Incomplete, Progress::Cancelled].map(|it| trace(&it)));
     parts.extend([Ask::Nothing, Ask::News, Ask::Delta].map(|ask| trace(&ask)));
     parts.extend(

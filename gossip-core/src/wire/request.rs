@@ -47,6 +47,15 @@ pub(crate) enum Wanted {
     AnyAnswer,
     /// [`Progress::Taken`], and then an answer of any size.
     ReceiptAndAnswer,
+    /// The same, in a request that has left as soon as it began.
+    EarlyReceiptAndAnswer,
+}
+
+#[cfg(feature = "queries")]
+impl Wanted {
+    pub(crate) const fn has_receipt(self) -> bool {
+        matches!(self, Self::ReceiptAndAnswer | Self::EarlyReceiptAndAnswer)
+    }
 }
 
 /// The state of a request that has no answer yet.

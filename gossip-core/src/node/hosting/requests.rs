@@ -56,9 +56,12 @@ pub trait HostedRequests {
     /// Takes the result of a request that has ended.
     fn poll_request_result(&mut self) -> Option<(QueryId, Result<Value, NoAnswer>)>;
 
+    /// Says that a request which has just begun will be [probed](Self::probe_request).
+    fn prepare_probes(&mut self, id: QueryId);
+
     /// When the target of an open request last showed that it runs, if it has taken that request or
-    /// is receiving it. Call it every `period`: it asks the target if that was longer ago.
-    fn probe_request(&mut self, now: Instant, id: QueryId, period: Duration) -> Option<Instant>;
+    /// is receiving it. It asks the target again once nothing has happened for `quiet`.
+    fn probe_request(&mut self, now: Instant, id: QueryId, quiet: Duration) -> Option<Instant>;
 
     /// Ends an open query without an event or a result.
     fn cancel_query(&mut self, id: QueryId);
@@ -162,10 +165,14 @@ impl HostedRequests for Node {
         self.queries.requester.poll_result()
     }
 
-    fn probe_request(&mut self, now: Instant, id: QueryId, period: Duration) -> Option<Instant> {
+    fn prepare_probes(&mut self, id: QueryId) {
+        self.queries.requester.prepare_probes(id);
+    }
+
+    fn probe_request(&mut self, now: Instant, id: QueryId, quiet: Duration) -> Option<Instant> {
         self.advance(now);
         let requester = &mut self.queries.requester;
-        let last = requester.probe(&self.env, &self.members, &mut self.effects, id, period);
+        let last = requester.probe(&self.env, &self.members, &mut self.effects, id, quiet);
         self.settle();
         self.apply_effects();
         last

@@ -44,7 +44,10 @@ impl Queries {
         let min_wait = *self.queue_time.start();
         if let Some(mut request) = QueryRequest::read(datagram.message, body, min_wait) {
             // Only these leave as soon as they begin. A retransmission wants a receipt.
-            let is_first_attempt = request.wanted == Wanted::AnyAnswer;
+            let is_first_attempt = matches!(
+                request.wanted,
+                Wanted::AnyAnswer | Wanted::EarlyReceiptAndAnswer
+            );
             if is_first_attempt && access.is_trusted() && min_wait < *self.queue_time.end() {
                 let max_wait = *self.queue_time.end();
                 let wait = self

@@ -120,6 +120,8 @@ struct Query {
     form: Form,
     /// Whether a whole request has left this node, so that it may be served.
     is_sent: bool,
+    /// Whether its caller will ask if the target has taken it (rule Q13).
+    is_probed: bool,
     /// A large answer that is arriving.
     answer: Option<Box<Assembly>>,
     time: TicketTime,
@@ -278,6 +280,7 @@ impl Requester {
             slots: Some(slots),
             form,
             is_sent,
+            is_probed: false,
             answer: None,
             time: self.tickets.time(env),
             generation: env.generation,

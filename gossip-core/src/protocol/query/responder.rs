@@ -255,9 +255,7 @@ impl Responder {
                 }
                 request.is_poll().then_some(Progress::Incomplete)
             }
-            (Stage::Taken, _) => {
-                (request.wanted == Wanted::ReceiptAndAnswer).then_some(Progress::Taken)
-            }
+            (Stage::Taken, _) => request.wanted.has_receipt().then_some(Progress::Taken),
             _ => None,
         };
         progress.map_or(Handled::Ignored, |progress| {
@@ -328,7 +326,7 @@ impl Responder {
     pub(crate) fn on_taken(&mut self, token: AnswerToken) -> Option<Reply> {
         let open = self.open.get(token)?;
         let is_new = !matches!(open.stage, Stage::Taken);
-        let receipt = (is_new && open.wanted == Wanted::ReceiptAndAnswer).then_some(Reply {
+        let receipt = (is_new && open.wanted.has_receipt()).then_some(Reply {
             to: open.source,
             ticket: token.ticket,
             outcome: Outcome::Pending(Progress::Taken),

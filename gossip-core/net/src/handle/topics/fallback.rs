@@ -13,6 +13,7 @@ use gossip_core::util::part;
 use gossip_core::{Instant, Key, NodeId, Value};
 
 use crate::api::items::RequestError;
+use crate::host::requests::table::Probing;
 use crate::host::state::Host;
 use crate::host::waiters::{Interest, WaiterId};
 use crate::host::waits::Waiter;
@@ -38,9 +39,12 @@ pub(super) async fn first_answer(
         let mut asked = None;
         if let Some(owner) = unasked.next() {
             let waiter = Waiter::new(host, Interest::Item);
-            asked = Some(waiter.id());
+            // Nobody could take over from the last owner.
+            asked = (unasked.len() > 0).then_some(waiter.id());
+            let probing = asked.map_or(Probing::Off, |_| Probing::On);
             open.push(Box::pin(async move {
-                host.request_as(&waiter, *owner, topic.clone(), payload.clone(), time_left)
+                let (topic, payload) = (topic.clone(), payload.clone());
+                host.request_as(&waiter, *owner, topic, payload, time_left, probing)
                     .await
             }));
         }
@@ -52,11 +56,11 @@ pub(super) async fn first_answer(
         let later = u32::try_from(unasked.len()).unwrap_or(u32::MAX);
         let silence = async {
             match asked {
-                Some(caller) if later > 0 => {
+                Some(caller) => {
                     let share = part(time_left, later.saturating_add(1));
                     silence_of(host, caller, share).await;
                 }
-                _ => pending().await,
+                None => pending().await,
             }
         };
         match first_to_end(&mut open, silence).await {
@@ -82,7 +86,9 @@ async fn silence_of(host: &Host, caller: WaiterId, share: Duration) {
             return;
         }
         let now = state.now();
-        if let Some(last) = state.probe_request(caller, period) {
+        // The first receipt is probably on its way, and a repetition would carry the whole payload.
+        let quiet = allowed_silence.map_or(part(share, 2), |_| period);
+        if let Some(last) = state.probe_request(caller, quiet) {
             // The time to the first sign of life includes a round trip.
             let first = (now - began).saturating_mul(2).clamp(part(share, 2), share);
             limit = limit.max(last + *allowed_silence.get_or_insert(first));

@@ -10,7 +10,7 @@ use gossip_core::hosting::{HostedRequests, NoAnswer, RequestLane};
 use gossip_core::{CommandError, Instant, Key, NodeId, QueryId, Status, Value};
 
 use super::reply::decode;
-use super::table::{NewRequest, Outcome, take_next};
+use super::table::{NewRequest, Outcome, Probing, take_next};
 use crate::api::items::{RequestError, SendError};
 use crate::host::state::{Host, State};
 use crate::host::waiters::{Interest, WaiterId};
@@ -67,14 +67,18 @@ impl State {
         let timeout = request.deadline - now;
         self.node
             .begin_request(now, id, request.to, request.topic, request.payload, timeout)
-            .map_err(|error| SendError::from(error).into())
+            .map_err(SendError::from)?;
+        if request.probing == Probing::On {
+            self.node.prepare_probes(id);
+        }
+        Ok(())
     }
 
     /// As [`HostedRequests::probe_request`].
-    pub(crate) fn probe_request(&mut self, caller: WaiterId, period: Duration) -> Option<Instant> {
+    pub(crate) fn probe_request(&mut self, caller: WaiterId, quiet: Duration) -> Option<Instant> {
         let id = QueryId(self.router.random_id(caller));
         let now = self.now();
-        let last = self.node.probe_request(now, id, period);
+        let last = self.node.probe_request(now, id, quiet);
         self.request_turn();
         last
     }
@@ -134,6 +138,7 @@ impl<'a> RequestWait<'a> {
         topic: Key,
         payload: Value,
         timeout: Duration,
+        probing: Probing,
     ) -> Result<Self, RequestError> {
         let mut state = waiter.lock();
         if !state.is_running() {
@@ -148,6 +153,7 @@ impl<'a> RequestWait<'a> {
             payload,
             began: now,
             deadline: now + timeout,
+            probing,
         };
         let must_wait =
             state.requests.waiting.contains_key(&lane) || !state.node.has_request_slot(&lane);
@@ -269,7 +275,8 @@ impl Host {
         timeout: Duration,
     ) -> Result<Value, RequestError> {
         let waiter = Waiter::new(self, Interest::Item);
-        self.request_as(&waiter, to, topic, payload, timeout).await
+        self.request_as(&waiter, to, topic, payload, timeout, Probing::Off)
+            .await
     }
 
     /// Like [`Host::request_now`], with a waiter by whose id the request can be probed.
@@ -283,8 +290,9 @@ impl Host {
         topic: Key,
         payload: Value,
         timeout: Duration,
+        probing: Probing,
     ) -> Result<Value, RequestError> {
-        let mut wait = RequestWait::begin(waiter, to, topic, payload, timeout)?;
+        let mut wait = RequestWait::begin(waiter, to, topic, payload, timeout, probing)?;
         if wait.lane.is_some() {
             if let Some(outcome) = self.timeout(timeout, wait.outcome()).await {
                 return decode(outcome?);

@@ -37,6 +37,14 @@ pub(crate) struct NewRequest {
     pub(crate) payload: Value,
     pub(crate) began: Instant,
     pub(crate) deadline: Instant,
+    pub(crate) probing: Probing,
+}
+
+/// Whether a caller will ask if the target has taken its request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Probing {
+    On,
+    Off,
 }
 
 impl NewRequest {

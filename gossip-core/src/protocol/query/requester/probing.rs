@@ -29,15 +29,27 @@ impl Requester {
         members.retain(|_, last| last.is_some_and(|at| now - at < MAX_RESPONSE_AGE));
     }
 
-    /// When the target last responded, if it has taken the request or is receiving it. Unless that
-    /// was within `period`, the request is sent again, which draws a receipt.
+    /// Makes a request that has just begun ask for a receipt, so that no probe need repeat its
+    /// payload for one.
+    pub(crate) fn prepare_probes(&mut self, id: QueryId) {
+        if let Some(first) = self.open.numbers.get(&id)
+            && let Some(query) = self.open.queries.get_mut(first)
+            && let Some(target) = query.targets.first()
+        {
+            self.open.last_responses.0.entry(target.id).or_default();
+            query.is_probed = true;
+        }
+    }
+
+    /// When the target last responded, if it has taken the request or is receiving it. If neither
+    /// that nor a transmission was within `quiet`, the request is sent again, which draws a receipt.
     pub(crate) fn probe(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
         id: QueryId,
-        period: Duration,
+        quiet: Duration,
     ) -> Option<Instant> {
         let query = self.open.queries.get(self.open.numbers.get(&id)?)?;
         let target = query.targets.first()?;
@@ -49,7 +61,7 @@ impl Requester {
         let last = self.open.last_responses.0.entry(target.id).or_default();
         let last = last.filter(|_| is_served);
         if let TargetState::Awaited(attempt) = target.state
-            && last.is_none_or(|at| env.now - at >= period)
+            && env.now - last.map_or(attempt.at, |at| at.max(attempt.at)) >= quiet
         {
             if attempt.times > 1 {
                 // Counting it would lengthen the wait for a lost answer.

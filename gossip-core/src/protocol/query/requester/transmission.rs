@@ -89,6 +89,8 @@ impl Requester {
         let needs_slot = is_scarce && query.report != Report::Events;
         let wanted = if needs_slot || is_repeated {
             Wanted::ReceiptAndAnswer
+        } else if query.is_probed {
+            Wanted::EarlyReceiptAndAnswer
         } else {
             Wanted::AnyAnswer
         };
