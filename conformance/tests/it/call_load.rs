@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use conformance::service::{Simulation, Spawner};
-use conformance::sim::network::Delay;
+use conformance::sim::network::{Delay, Effect, Scope};
 use conformance::testkit::{MILLI, SECOND};
 use futures_lite::StreamExt;
 use gossip_core::MAX_QUERIES;
@@ -474,6 +474,26 @@ fn assert_stopping_tasks_are_limited(work: Duration, calls: usize, period: Durat
     let refused = ended.iter().filter(is_refused).count();
     let is_useful = 6 * answered >= ended.len() && 5 * refused >= 3 * ended.len();
     assert!(is_useful, "{answered} and {refused} of {}", ended.len());
+}
+
+#[test]
+fn a_burst_of_small_calls_passes_a_link_with_a_short_queue() {
+    let mut cluster = nested(2);
+    let effect = Effect::Bandwidth {
+        bytes_per_s: 1_250_000,
+        buffer: 20 * MILLI,
+    };
+    cluster.disturb(Scope::Everywhere, effect);
+    let (to, mut callers) = (cluster.handle(0).id(), Callers::default());
+    for _ in 0..200 {
+        callers.start(&mut cluster, 1, async move |node, _| {
+            node.request(to, "work", numbered(0, 1000), 2 * SECOND)
+                .await
+        });
+    }
+    for call in callers.finish(&mut cluster) {
+        assert!(call.result.is_ok(), "{call:?}");
+    }
 }
 
 #[test]

@@ -363,11 +363,11 @@ impl Requester {
         if query.generation != env.generation {
             return self.give_up(effects, position, NoAnswer::AnswerLost);
         }
-        let mut attempt = Attempt {
+        let mut attempt = self.schedule.spread(Attempt {
             times: attempt.times.saturating_add(1),
             at: env.now,
             ..attempt
-        };
+        });
         if is_sent_call && !record.is_staying() {
             attempt = self.schedule.hastened(env, attempt);
         }

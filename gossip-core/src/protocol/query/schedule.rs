@@ -33,6 +33,12 @@ const MAX_QUERY_BACKOFF: Duration = Duration::from_secs(2);
 /// How often a request is sent to a leaving target. That waits a quarter of an interval for repetitions.
 const LEAVE_RETRIES_PER_INTERVAL: u32 = 10;
 
+/// The number of unanswered requests from which retransmissions are spread out. Fewer fit the queue
+/// of any link.
+const MIN_SPREAD_REQUESTS: usize = 16;
+/// A byte selects their place in the second half of a timeout, which has this many steps.
+const STEPS_PER_TIMEOUT: u32 = 512;
+
 /// The timeout doubles with each retransmission.
 const QUERY_BACKOFF: Backoff = Backoff {
     attempts_per_doubling: 1,
@@ -65,7 +71,7 @@ pub(super) struct Attempt {
     pub(super) lane: Lane,
     /// How often the request has been sent.
     pub(super) times: u8,
-    /// When it was last sent, or else when its query began.
+    /// When it was last sent, or else when its query began. A retransmission may be backdated.
     pub(super) at: Instant,
     pub(super) number: u64,
 }
@@ -158,6 +164,24 @@ impl Schedule {
             due.max(pacer.period_end)
         } else {
             due
+        }
+    }
+
+    /// The same request, due earlier by up to half of its timeout if it is one of many. Otherwise a
+    /// burst would be repeated as a burst, and overflow the same queue each time.
+    pub(super) fn spread(&self, attempt: Attempt) -> Attempt {
+        // The time of a first transmission is needed for the RTT.
+        let is_repeated = attempt.lane == Lane::Immediate && attempt.times > 1;
+        if !is_repeated || self.attempts.len() < MIN_SPREAD_REQUESTS {
+            return attempt;
+        }
+        let [low, ..] = attempt.number.to_le_bytes();
+        // Neighbouring numbers, which a full queue drops together, get distant times.
+        let steps = low.reverse_bits();
+        let step = part(self.timeout_after(attempt.times), STEPS_PER_TIMEOUT);
+        Attempt {
+            at: attempt.at - step.saturating_mul(steps.into()),
+            ..attempt
         }
     }
 
