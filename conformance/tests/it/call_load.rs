@@ -497,6 +497,40 @@ fn a_burst_of_small_calls_passes_a_link_with_a_short_queue() {
 }
 
 #[test]
+#[ignore = "long"]
+fn retransmissions_let_a_long_queue_drain_after_an_outage() {
+    let link = Simulation::of(2).delay(Delay::constant(10 * MILLI));
+    let mut cluster = settle(link.start(|node| serve_nested(node, Spawner::current())));
+    let effect = Effect::Bandwidth {
+        bytes_per_s: 1_250_000,
+        buffer: SECOND,
+    };
+    cluster.disturb(Scope::Everywhere, effect.clone());
+    let to = cluster.handle(0).id();
+    // The requests take less than half of the link.
+    let call_for = |cluster: &mut Simulation, time: Duration| {
+        let mut callers = Callers::default();
+        for _ in 0..time.as_millis() / 2 {
+            callers.start(cluster, 1, async move |node, _| {
+                node.request(to, "work", numbered(0, 1000), 3 * SECOND)
+                    .await
+            });
+            cluster.pass(2 * MILLI);
+        }
+        callers
+    };
+    call_for(&mut cluster, SECOND);
+    cluster.cut_off([0]);
+    call_for(&mut cluster, 2 * SECOND);
+    cluster.heal();
+    cluster.disturb(Scope::Everywhere, effect);
+    call_for(&mut cluster, 8 * SECOND);
+    for call in call_for(&mut cluster, SECOND).finish(&mut cluster) {
+        assert!(call.result.is_ok() && call.took < 200 * MILLI, "{call:?}");
+    }
+}
+
+#[test]
 fn a_topic_that_is_not_read_delays_no_other() {
     let mut cluster = nested(2);
     let server = cluster.handle(0);

@@ -82,6 +82,8 @@ pub(super) struct Schedule {
     attempts: BTreeSet<Attempt>,
     /// Includes the time that applications take to answer.
     rtt: RttEstimator,
+    /// The backoff that the latest answer needed, or zero if it needed no retransmission.
+    kept_backoff: Duration,
     paced: Pacer,
     taken: Pacer,
 }
@@ -91,6 +93,7 @@ impl Default for Schedule {
         Self {
             attempts: BTreeSet::new(),
             rtt: RttEstimator::new(INITIAL_QUERY_RTT),
+            kept_backoff: Duration::ZERO,
             paced: Pacer::default(),
             taken: Pacer::default(),
         }
@@ -111,6 +114,11 @@ impl Schedule {
         // The RTT of a retransmitted request is ambiguous (Karn and Partridge 1987).
         if attempt.times == 1 {
             self.rtt.update(now - attempt.at);
+            self.kept_backoff = Duration::ZERO;
+        } else {
+            // Otherwise a queue that outlasts the timeout would allow no sample, and the copies of
+            // each new request would keep it full.
+            self.kept_backoff = self.own_timeout_after(attempt.times).min(MAX_QUERY_RTO);
         }
     }
 
@@ -202,6 +210,14 @@ impl Schedule {
 
     /// The timeout after a request has been sent `times` times. Zero if it has not been sent.
     fn timeout_after(&self, times: u8) -> Duration {
+        match times {
+            0 => Duration::ZERO,
+            _ => self.own_timeout_after(times).max(self.kept_backoff),
+        }
+    }
+
+    /// The same without the backoff of other requests.
+    fn own_timeout_after(&self, times: u8) -> Duration {
         let Some(retransmissions) = times.checked_sub(1) else {
             return Duration::ZERO;
         };
