@@ -67,6 +67,7 @@ struct Open {
     budgets: Budgets,
     /// The size of the large answers that are arriving.
     answer_bytes: usize,
+    repeated: Option<responses::Repeated>,
     /// The results that [`Requester::poll_result`] has yet to return.
     #[cfg(feature = "unstable-hosting")]
     results: VecDeque<(QueryId, Result<Value, NoAnswer>)>,
@@ -129,6 +130,7 @@ struct Query {
     generation: Generation,
     name: Key,
     payload: Value,
+    began: Instant,
     until: Instant,
     /// [`Requester::slept`] when the query began.
     slept: Duration,
@@ -286,6 +288,7 @@ impl Requester {
             generation: env.generation,
             name: query.name,
             payload: query.payload,
+            began: env.now,
             until,
             slept: self.slept,
             targets,
@@ -415,7 +418,9 @@ impl Requester {
     /// The member to which a ticket was sent, while its query is open. This identifies the sender
     /// of an empty answer.
     pub(crate) fn recognise(&self, ticket: Ticket) -> Option<Origin> {
-        let (_, _, target) = self.find(ticket)?;
+        let Some((_, _, target)) = self.find(ticket) else {
+            return self.open.repeated?.target_of(ticket);
+        };
         Some(Origin {
             id: target.id,
             generation: target.generation?,

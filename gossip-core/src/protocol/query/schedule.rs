@@ -23,12 +23,10 @@ const INITIAL_QUERY_RTT: Duration = Duration::from_millis(100);
 
 /// The lower bound on the timeout before the first retransmission.
 const MIN_QUERY_RTO: Duration = Duration::from_millis(50);
-/// The upper bound on the timeout before the first retransmission.
-const MAX_QUERY_RTO: Duration = Duration::from_secs(1);
 
 /// The upper bound on all timeouts. After an outage, the requests that it has hit hold their slots
 /// until they are sent again.
-const MAX_QUERY_BACKOFF: Duration = Duration::from_secs(2);
+pub(super) const MAX_QUERY_BACKOFF: Duration = Duration::from_secs(2);
 
 /// How often a request is sent to a leaving target. That waits a quarter of an interval for repetitions.
 const LEAVE_RETRIES_PER_INTERVAL: u32 = 10;
@@ -82,8 +80,6 @@ pub(super) struct Schedule {
     attempts: BTreeSet<Attempt>,
     /// Includes the time that applications take to answer.
     rtt: RttEstimator,
-    /// The backoff that the latest answer needed, or zero if it needed no retransmission.
-    kept_backoff: Duration,
     paced: Pacer,
     taken: Pacer,
 }
@@ -93,7 +89,6 @@ impl Default for Schedule {
         Self {
             attempts: BTreeSet::new(),
             rtt: RttEstimator::new(INITIAL_QUERY_RTT),
-            kept_backoff: Duration::ZERO,
             paced: Pacer::default(),
             taken: Pacer::default(),
         }
@@ -114,12 +109,13 @@ impl Schedule {
         // The RTT of a retransmitted request is ambiguous (Karn and Partridge 1987).
         if attempt.times == 1 {
             self.rtt.update(now - attempt.at);
-            self.kept_backoff = Duration::ZERO;
-        } else {
-            // Otherwise a queue that outlasts the timeout would allow no sample, and the copies of
-            // each new request would keep it full.
-            self.kept_backoff = self.own_timeout_after(attempt.times).min(MAX_QUERY_RTO);
         }
+    }
+
+    /// Records the time of a first transmission that was answered although it had been repeated.
+    pub(super) fn on_late_answer(&mut self, took: Duration) {
+        // One pause of a target must not delay the retransmissions of later requests for long.
+        self.rtt.update(took.min(self.timeout_after(2)));
     }
 
     /// Takes the request that has been due for the longest time, unless it must wait for the pacer.
@@ -210,18 +206,10 @@ impl Schedule {
 
     /// The timeout after a request has been sent `times` times. Zero if it has not been sent.
     fn timeout_after(&self, times: u8) -> Duration {
-        match times {
-            0 => Duration::ZERO,
-            _ => self.own_timeout_after(times).max(self.kept_backoff),
-        }
-    }
-
-    /// The same without the backoff of other requests.
-    fn own_timeout_after(&self, times: u8) -> Duration {
         let Some(retransmissions) = times.checked_sub(1) else {
             return Duration::ZERO;
         };
-        let initial = self.rtt.timeout().clamp(MIN_QUERY_RTO, MAX_QUERY_RTO);
+        let initial = self.rtt.timeout().max(MIN_QUERY_RTO);
         let timeout = QUERY_BACKOFF.delay(initial, retransmissions.into());
         timeout.min(MAX_QUERY_BACKOFF)
     }

@@ -1,6 +1,7 @@
 //! What a target sends back: answers, their parts, receipts and refusals.
 
 use alloc::boxed::Box;
+use core::time::Duration;
 
 use super::{Form, NoAnswer, Position, Query, Report, Requester, Target, TargetState};
 use crate::api::event::Event;
@@ -8,15 +9,40 @@ use crate::base::identity::NodeId;
 use crate::base::key_value::Value;
 use crate::base::origin::Origin;
 use crate::base::query_id::{PayloadId, Ticket};
+use crate::base::time::Instant;
 use crate::context::{Effects, Env, Outgoing, QueryOutgoing, Receiver};
 use crate::protocol::query::assembly::Assembly;
-use crate::protocol::query::schedule::Lane;
+use crate::protocol::query::schedule::{Lane, MAX_QUERY_BACKOFF};
 use crate::wire::request::Span;
 
 /// The maximum total size of the large answers that have begun to arrive. A flow sends two at a time.
 const MAX_ARRIVING_ANSWER_BYTES: usize = 256 << 20;
 
+/// A request that was answered after a retransmission, so that its time is no RTT sample yet.
+///
+/// A second answer shows that the first transmission was only delayed: neither a loss nor a slow
+/// handler gives one. Without such samples, the copies of each request would keep a long queue full.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Repeated {
+    ticket: Ticket,
+    target: Origin,
+    took: Duration,
+    answered: Instant,
+}
+
+impl Repeated {
+    pub(super) fn target_of(self, ticket: Ticket) -> Option<Origin> {
+        (self.ticket == ticket).then_some(self.target)
+    }
+}
+
 impl Requester {
+    /// Stops waiting for a second answer once no copy of the request can be on its way.
+    pub(in super::super) fn forget_repeated(&mut self, now: Instant) {
+        let repeated = &mut self.open.repeated;
+        repeated.take_if(|it| now - it.answered > MAX_QUERY_BACKOFF);
+    }
+
     /// The request that has this ticket, if it went to this member and has no answer yet.
     fn find_unanswered(&self, from: NodeId, ticket: Ticket) -> Option<(Position, &Query, &Target)> {
         self.find(ticket)
@@ -32,6 +58,10 @@ impl Requester {
         ticket: Ticket,
         payload: &[u8],
     ) {
+        let repeated = &mut self.open.repeated;
+        if let Some(first) = repeated.take_if(|it| (it.ticket, it.target.id) == (ticket, from)) {
+            self.schedule.on_late_answer(first.took);
+        }
         let Some((position, query, target)) = self.find_unanswered(from, ticket) else {
             return;
         };
@@ -42,6 +72,18 @@ impl Requester {
         if let TargetState::Awaited(attempt) = target.state
             && query.form != Form::Large
         {
+            if let Some(generation) = target.generation.filter(|_| attempt.times > 1) {
+                let repeated = Repeated {
+                    ticket,
+                    target: Origin {
+                        id: from,
+                        generation,
+                    },
+                    took: env.now - query.began,
+                    answered: env.now,
+                };
+                self.open.repeated.get_or_insert(repeated);
+            }
             self.schedule.on_answer(env.now, &attempt);
         }
         self.report_answer(effects, position, from, payload);
