@@ -23,6 +23,8 @@ const INITIAL_QUERY_RTT: Duration = Duration::from_millis(100);
 
 /// The lower bound on the timeout before the first retransmission.
 const MIN_QUERY_RTO: Duration = Duration::from_millis(50);
+/// The upper bound on that timeout, unless answers are known to be later.
+const MAX_QUERY_RTO: Duration = Duration::from_secs(1);
 
 /// The upper bound on all timeouts. After an outage, the requests that it has hit hold their slots
 /// until they are sent again.
@@ -80,6 +82,9 @@ pub(super) struct Schedule {
     attempts: BTreeSet<Attempt>,
     /// Includes the time that applications take to answer.
     rtt: RttEstimator,
+    /// The least timeout while a queue delays answers beyond the estimate. It is kept apart from
+    /// that, so that it ends with the first prompt answer or the last request.
+    queue_timeout: Duration,
     paced: Pacer,
     taken: Pacer,
 }
@@ -89,6 +94,7 @@ impl Default for Schedule {
         Self {
             attempts: BTreeSet::new(),
             rtt: RttEstimator::new(INITIAL_QUERY_RTT),
+            queue_timeout: Duration::ZERO,
             paced: Pacer::default(),
             taken: Pacer::default(),
         }
@@ -107,15 +113,23 @@ impl Schedule {
     /// Records the time that an answer took.
     pub(super) fn on_answer(&mut self, now: Instant, attempt: &Attempt) {
         // The RTT of a retransmitted request is ambiguous (Karn and Partridge 1987).
-        if attempt.times == 1 {
-            self.rtt.update(now - attempt.at);
+        if attempt.times != 1 {
+            return;
+        }
+        let took = now - attempt.at;
+        if self.queue_timeout.is_zero() || took <= self.estimated_timeout() {
+            self.rtt.update(took);
+            self.queue_timeout = Duration::ZERO;
+        } else {
+            self.queue_timeout = self.queue_timeout.min(with_margin(took));
         }
     }
 
     /// Records the time of a first transmission that was answered although it had been repeated.
     pub(super) fn on_late_answer(&mut self, took: Duration) {
-        // One pause of a target must not delay the retransmissions of later requests for long.
-        self.rtt.update(took.min(self.timeout_after(2)));
+        // One pause of a target is no reason for a long timeout.
+        let doubled = self.timeout_after(1).saturating_mul(2);
+        self.queue_timeout = with_margin(took).min(doubled);
     }
 
     /// Takes the request that has been due for the longest time, unless it must wait for the pacer.
@@ -209,16 +223,25 @@ impl Schedule {
         let Some(retransmissions) = times.checked_sub(1) else {
             return Duration::ZERO;
         };
-        let initial = self.rtt.timeout().max(MIN_QUERY_RTO);
-        let timeout = QUERY_BACKOFF.delay(initial, retransmissions.into());
-        timeout.min(MAX_QUERY_BACKOFF)
+        let timeout = QUERY_BACKOFF.delay(self.estimated_timeout(), retransmissions.into());
+        timeout.max(self.queue_timeout).min(MAX_QUERY_BACKOFF)
     }
 
-    /// Frees the memory of a schedule without requests.
+    fn estimated_timeout(&self) -> Duration {
+        self.rtt.timeout().clamp(MIN_QUERY_RTO, MAX_QUERY_RTO)
+    }
+
+    /// Frees the memory of a schedule without requests, and forgets their queue.
     pub(super) fn release(&mut self) {
+        self.queue_timeout = Duration::ZERO;
         debug_assert!(self.attempts.is_empty());
         self.attempts = BTreeSet::new();
     }
+}
+
+/// A timeout that an answer which takes this long does not reach.
+fn with_margin(took: Duration) -> Duration {
+    took.saturating_add(part(took, 4))
 }
 
 /// The paced requests of one period. A late loop makes up for the periods that it has missed.

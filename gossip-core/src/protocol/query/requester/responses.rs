@@ -18,10 +18,10 @@ use crate::wire::request::Span;
 /// The maximum total size of the large answers that have begun to arrive. A flow sends two at a time.
 const MAX_ARRIVING_ANSWER_BYTES: usize = 256 << 20;
 
-/// A request that was answered after a retransmission, so that its time is no RTT sample yet.
+/// A request that was answered after a retransmission, so that its time is ambiguous.
 ///
 /// A second answer shows that the first transmission was only delayed: neither a loss nor a slow
-/// handler gives one. Without such samples, the copies of each request would keep a long queue full.
+/// handler gives one. If that went unnoticed, the copies of each request would keep a long queue full.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Repeated {
     ticket: Ticket,
