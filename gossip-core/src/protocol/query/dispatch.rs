@@ -180,7 +180,7 @@ impl Queries {
     pub(crate) fn on_round(&mut self, env: &Env) {
         #[cfg(feature = "unstable-hosting")]
         self.requester.forget_old_responses(env.now);
-        self.requester.forget_repeated(env.now);
+        self.requester.forget_old_queues(env.now);
         self.requester.release_if_idle();
         self.responder.on_round(env);
         self.deferred.expire(env.now);

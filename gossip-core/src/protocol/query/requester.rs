@@ -13,6 +13,7 @@
 mod doubt;
 #[cfg(feature = "unstable-hosting")]
 mod probing;
+mod queues;
 mod responses;
 mod transmission;
 
@@ -67,7 +68,7 @@ struct Open {
     budgets: Budgets,
     /// The size of the large answers that are arriving.
     answer_bytes: usize,
-    repeated: Option<responses::Repeated>,
+    queues: queues::Queues,
     /// The results that [`Requester::poll_result`] has yet to return.
     #[cfg(feature = "unstable-hosting")]
     results: VecDeque<(QueryId, Result<Value, NoAnswer>)>,
@@ -255,6 +256,7 @@ impl Requester {
                     lane,
                     times: 0,
                     at: env.now,
+                    sent: env.now,
                     number,
                 };
                 if is_own {
@@ -369,8 +371,11 @@ impl Requester {
         let mut attempt = self.schedule.spread(Attempt {
             times: attempt.times.saturating_add(1),
             at: env.now,
+            sent: env.now,
             ..attempt
         });
+        let min_timeout = self.open.queues.timeout(target.id);
+        attempt = self.schedule.delayed(attempt, min_timeout);
         if is_sent_call && !record.is_staying() {
             attempt = self.schedule.hastened(env, attempt);
         }
@@ -419,7 +424,7 @@ impl Requester {
     /// of an empty answer.
     pub(crate) fn recognise(&self, ticket: Ticket) -> Option<Origin> {
         let Some((_, _, target)) = self.find(ticket) else {
-            return self.open.repeated?.target_of(ticket);
+            return self.open.queues.target_of(ticket);
         };
         Some(Origin {
             id: target.id,
@@ -578,6 +583,10 @@ impl Requester {
     #[cfg(feature = "unstable-hosting")]
     pub(crate) fn poll_result(&mut self) -> Option<(QueryId, Result<Value, NoAnswer>)> {
         self.open.results.pop_front()
+    }
+
+    pub(super) fn forget_old_queues(&mut self, now: Instant) {
+        self.open.queues.forget_old(now);
     }
 
     /// Frees the memory of finished queries if none is open.

@@ -23,12 +23,12 @@ const INITIAL_QUERY_RTT: Duration = Duration::from_millis(100);
 
 /// The lower bound on the timeout before the first retransmission.
 const MIN_QUERY_RTO: Duration = Duration::from_millis(50);
-/// The upper bound on that timeout, unless answers are known to be later.
+/// The upper bound on the timeout before the first retransmission.
 const MAX_QUERY_RTO: Duration = Duration::from_secs(1);
 
 /// The upper bound on all timeouts. After an outage, the requests that it has hit hold their slots
 /// until they are sent again.
-pub(super) const MAX_QUERY_BACKOFF: Duration = Duration::from_secs(2);
+const MAX_QUERY_BACKOFF: Duration = Duration::from_secs(2);
 
 /// How often a request is sent to a leaving target. That waits a quarter of an interval for repetitions.
 const LEAVE_RETRIES_PER_INTERVAL: u32 = 10;
@@ -71,9 +71,11 @@ pub(super) struct Attempt {
     pub(super) lane: Lane,
     /// How often the request has been sent.
     pub(super) times: u8,
-    /// When it was last sent, or else when its query began. A retransmission may be backdated.
+    /// The time from which its timeout counts. That is about `sent`, unless it is shifted.
     pub(super) at: Instant,
     pub(super) number: u64,
+    /// When it was last sent, or else when its query began.
+    pub(super) sent: Instant,
 }
 
 /// The unanswered requests. See the [module](self).
@@ -82,9 +84,6 @@ pub(super) struct Schedule {
     attempts: BTreeSet<Attempt>,
     /// Includes the time that applications take to answer.
     rtt: RttEstimator,
-    /// The least timeout while a queue delays answers beyond the estimate. It is kept apart from
-    /// that, so that it ends with the first prompt answer or the last request.
-    queue_timeout: Duration,
     paced: Pacer,
     taken: Pacer,
 }
@@ -94,7 +93,6 @@ impl Default for Schedule {
         Self {
             attempts: BTreeSet::new(),
             rtt: RttEstimator::new(INITIAL_QUERY_RTT),
-            queue_timeout: Duration::ZERO,
             paced: Pacer::default(),
             taken: Pacer::default(),
         }
@@ -110,26 +108,23 @@ impl Schedule {
         self.attempts.remove(attempt);
     }
 
-    /// Records the time that an answer took.
-    pub(super) fn on_answer(&mut self, now: Instant, attempt: &Attempt) {
-        // The RTT of a retransmitted request is ambiguous (Karn and Partridge 1987).
-        if attempt.times != 1 {
-            return;
-        }
-        let took = now - attempt.at;
-        if self.queue_timeout.is_zero() || took <= self.estimated_timeout() {
-            self.rtt.update(took);
-            self.queue_timeout = Duration::ZERO;
-        } else {
-            self.queue_timeout = self.queue_timeout.min(with_margin(took));
-        }
+    /// Records the time that the answer to a request without a retransmission took.
+    pub(super) fn on_answer(&mut self, took: Duration) {
+        self.rtt.update(took);
     }
 
-    /// Records the time of a first transmission that was answered although it had been repeated.
-    pub(super) fn on_late_answer(&mut self, took: Duration) {
-        // One pause of a target is no reason for a long timeout.
-        let doubled = self.timeout_after(1).saturating_mul(2);
-        self.queue_timeout = with_margin(took).min(doubled);
+    /// The timeout before a first retransmission.
+    pub(super) fn first_timeout(&self) -> Duration {
+        self.timeout_after(1)
+    }
+
+    /// The same request, due no sooner than `min_timeout` after it was sent.
+    pub(super) fn delayed(&self, attempt: Attempt, min_timeout: Duration) -> Attempt {
+        let earliest = attempt.sent + min_timeout - self.timeout_after(attempt.times);
+        Attempt {
+            at: attempt.at.max(earliest),
+            ..attempt
+        }
     }
 
     /// Takes the request that has been due for the longest time, unless it must wait for the pacer.
@@ -188,7 +183,6 @@ impl Schedule {
     /// The same request, due earlier by up to half of its timeout if it is one of many. Otherwise a
     /// burst would be repeated as a burst, and overflow the same queue each time.
     pub(super) fn spread(&self, attempt: Attempt) -> Attempt {
-        // The time of a first transmission is needed for the RTT.
         let is_repeated = attempt.lane == Lane::Immediate && attempt.times > 1;
         if !is_repeated || self.attempts.len() < MIN_SPREAD_REQUESTS {
             return attempt;
@@ -223,25 +217,16 @@ impl Schedule {
         let Some(retransmissions) = times.checked_sub(1) else {
             return Duration::ZERO;
         };
-        let timeout = QUERY_BACKOFF.delay(self.estimated_timeout(), retransmissions.into());
-        timeout.max(self.queue_timeout).min(MAX_QUERY_BACKOFF)
+        let initial = self.rtt.timeout().clamp(MIN_QUERY_RTO, MAX_QUERY_RTO);
+        let timeout = QUERY_BACKOFF.delay(initial, retransmissions.into());
+        timeout.min(MAX_QUERY_BACKOFF)
     }
 
-    fn estimated_timeout(&self) -> Duration {
-        self.rtt.timeout().clamp(MIN_QUERY_RTO, MAX_QUERY_RTO)
-    }
-
-    /// Frees the memory of a schedule without requests, and forgets their queue.
+    /// Frees the memory of a schedule without requests.
     pub(super) fn release(&mut self) {
-        self.queue_timeout = Duration::ZERO;
         debug_assert!(self.attempts.is_empty());
         self.attempts = BTreeSet::new();
     }
-}
-
-/// A timeout that an answer which takes this long does not reach.
-fn with_margin(took: Duration) -> Duration {
-    took.saturating_add(part(took, 4))
 }
 
 /// The paced requests of one period. A late loop makes up for the periods that it has missed.

@@ -61,7 +61,7 @@ impl Requester {
         let last = self.open.last_responses.0.entry(target.id).or_default();
         let last = last.filter(|_| is_served);
         if let TargetState::Awaited(attempt) = target.state
-            && env.now - last.map_or(attempt.at, |at| at.max(attempt.at)) >= quiet
+            && env.now - last.map_or(attempt.sent, |at| at.max(attempt.sent)) >= quiet
         {
             if attempt.times > 1 {
                 // Counting it would lengthen the wait for a lost answer.

@@ -1,48 +1,23 @@
 //! What a target sends back: answers, their parts, receipts and refusals.
 
 use alloc::boxed::Box;
-use core::time::Duration;
 
+use super::queues::Repeated;
 use super::{Form, NoAnswer, Position, Query, Report, Requester, Target, TargetState};
 use crate::api::event::Event;
 use crate::base::identity::NodeId;
 use crate::base::key_value::Value;
 use crate::base::origin::Origin;
 use crate::base::query_id::{PayloadId, Ticket};
-use crate::base::time::Instant;
 use crate::context::{Effects, Env, Outgoing, QueryOutgoing, Receiver};
 use crate::protocol::query::assembly::Assembly;
-use crate::protocol::query::schedule::{Lane, MAX_QUERY_BACKOFF};
+use crate::protocol::query::schedule::Lane;
 use crate::wire::request::Span;
 
 /// The maximum total size of the large answers that have begun to arrive. A flow sends two at a time.
 const MAX_ARRIVING_ANSWER_BYTES: usize = 256 << 20;
 
-/// A request that was answered after a retransmission, so that its time is ambiguous.
-///
-/// A second answer shows that the first transmission was only delayed: neither a loss nor a slow
-/// handler gives one. If that went unnoticed, the copies of each request would keep a long queue full.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Repeated {
-    ticket: Ticket,
-    target: Origin,
-    took: Duration,
-    answered: Instant,
-}
-
-impl Repeated {
-    pub(super) fn target_of(self, ticket: Ticket) -> Option<Origin> {
-        (self.ticket == ticket).then_some(self.target)
-    }
-}
-
 impl Requester {
-    /// Stops waiting for a second answer once no copy of the request can be on its way.
-    pub(in super::super) fn forget_repeated(&mut self, now: Instant) {
-        let repeated = &mut self.open.repeated;
-        repeated.take_if(|it| now - it.answered > MAX_QUERY_BACKOFF);
-    }
-
     /// The request that has this ticket, if it went to this member and has no answer yet.
     fn find_unanswered(&self, from: NodeId, ticket: Ticket) -> Option<(Position, &Query, &Target)> {
         self.find(ticket)
@@ -58,10 +33,8 @@ impl Requester {
         ticket: Ticket,
         payload: &[u8],
     ) {
-        let repeated = &mut self.open.repeated;
-        if let Some(first) = repeated.take_if(|it| (it.ticket, it.target.id) == (ticket, from)) {
-            self.schedule.on_late_answer(first.took);
-        }
+        let usual = self.schedule.first_timeout();
+        self.open.queues.on_answer(env.now, from, ticket, usual);
         let Some((position, query, target)) = self.find_unanswered(from, ticket) else {
             return;
         };
@@ -70,9 +43,12 @@ impl Requester {
         };
         // The time of a transfer says nothing about that of other requests.
         if let TargetState::Awaited(attempt) = target.state
+            && let Some(generation) = target.generation
             && query.form != Form::Large
         {
-            if let Some(generation) = target.generation.filter(|_| attempt.times > 1) {
+            let took = env.now - attempt.sent;
+            // The RTT of a retransmitted request is ambiguous (Karn and Partridge 1987).
+            if attempt.times > 1 {
                 let repeated = Repeated {
                     ticket,
                     target: Origin {
@@ -82,9 +58,11 @@ impl Requester {
                     took: env.now - query.began,
                     answered: env.now,
                 };
-                self.open.repeated.get_or_insert(repeated);
+                self.open.queues.on_repeated(repeated);
+            } else if attempt.times == 1 && !self.open.queues.is_queued(env.now, from, took, usual)
+            {
+                self.schedule.on_answer(took);
             }
-            self.schedule.on_answer(env.now, &attempt);
         }
         self.report_answer(effects, position, from, payload);
     }
