@@ -243,7 +243,7 @@ fn requests_and_parts_beyond_their_limits_are_malformed() {
     let request = |size, offset| from().flow(1).request_part([1; 6], to, size, offset, "t");
     let answer = |size, offset| from().flow(1).answer_part([1; 6], size, offset);
     let mut bad = vec![
-        from().request([1; 6], to, 3, "t"),
+        from().request([1; 6], to, 4, "t"),
         from().request([1; 6], to, 0, ""),
         from().request([1; 6], to, 0, "t").raw(&[7; 1025]),
         from().flow(1).request([1; 6], to, 0, "t"),
@@ -266,6 +266,7 @@ fn requests_and_parts_beyond_their_limits_are_malformed() {
     }
     let good = [
         from().request([1; 6], to, 2, "t").raw(&[7; 1024]),
+        from().request([1; 6], to, 3, "t"),
         from().query_progress([1; 6], 1),
         from().query_progress([1; 6], 2),
         request(MAX, MAX - 1).byte(7),

@@ -72,8 +72,10 @@ struct Open {
     /// The results that [`Requester::poll_result`] has yet to return.
     #[cfg(feature = "unstable-hosting")]
     results: VecDeque<(QueryId, Result<Value, NoAnswer>)>,
+    /// When each probed member last responded to any request. Its other responses spare the probes,
+    /// so many slow requests to one member cost little.
     #[cfg(feature = "unstable-hosting")]
-    last_responses: probing::LastResponses,
+    last_responses: BTreeMap<NodeId, Option<Instant>>,
 }
 
 /// How a query reports what happens to it.

@@ -1,6 +1,5 @@
 //! Finds out whether the target of a slow request is still working on it (rule Q13).
 
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use super::{Form, Requester, TargetState};
@@ -12,20 +11,15 @@ use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing};
 /// No request lasts longer, so an older response says nothing about one.
 const MAX_RESPONSE_AGE: Duration = Duration::from_secs(66);
 
-/// When each probed member last responded to any request. Its other responses spare the probes, so
-/// many slow requests to one member cost little.
-#[derive(Debug, Default)]
-pub(super) struct LastResponses(BTreeMap<NodeId, Option<Instant>>);
-
 impl Requester {
     pub(in super::super) fn on_any_response(&mut self, now: Instant, from: NodeId) {
-        if let Some(last) = self.open.last_responses.0.get_mut(&from) {
+        if let Some(last) = self.open.last_responses.get_mut(&from) {
             *last = Some(now);
         }
     }
 
     pub(in super::super) fn forget_old_responses(&mut self, now: Instant) {
-        let members = &mut self.open.last_responses.0;
+        let members = &mut self.open.last_responses;
         members.retain(|_, last| last.is_some_and(|at| now - at < MAX_RESPONSE_AGE));
     }
 
@@ -36,7 +30,7 @@ impl Requester {
             && let Some(query) = self.open.queries.get_mut(first)
             && let Some(target) = query.targets.first()
         {
-            self.open.last_responses.0.entry(target.id).or_default();
+            self.open.last_responses.entry(target.id).or_default();
             query.is_probed = true;
         }
     }
@@ -58,7 +52,7 @@ impl Requester {
         if target.id == env.own_id {
             return is_served.then_some(env.now);
         }
-        let last = self.open.last_responses.0.entry(target.id).or_default();
+        let last = self.open.last_responses.entry(target.id).or_default();
         let last = last.filter(|_| is_served);
         if let TargetState::Awaited(attempt) = target.state
             && env.now - last.map_or(attempt.sent, |at| at.max(attempt.sent)) >= quiet
