@@ -76,10 +76,10 @@ impl Handle {
     /// [owners](gossip_core::placement::Ring::owners), up to `owners` in all. **Several of them may
     /// serve the request,** so it must be safe to repeat.
     ///
-    /// The next owner is asked as soon as one fails, also by its handler's error. So it is if one has
-    /// not taken the request within its share of the remaining time, or has since crashed or paused.
-    /// The first answer wins. An owner that is working on the request keeps it, because a second
-    /// request would add to the load of busy servers.
+    /// The next owner is asked as soon as one fails, which includes an error from its handler. It is
+    /// also asked if an owner does not take the request within its share of the remaining time, or
+    /// crashes or pauses after taking it. The first answer wins. An owner that is working on the
+    /// request keeps it, because a second request would add to the load of busy servers.
     ///
     /// # Errors
     /// The first error after which an owner may have served the request, or else the first of all.

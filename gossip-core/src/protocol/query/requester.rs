@@ -72,8 +72,8 @@ struct Open {
     /// The results that [`Requester::poll_result`] has yet to return.
     #[cfg(feature = "unstable-hosting")]
     results: VecDeque<(QueryId, Result<Value, NoAnswer>)>,
-    /// When each probed member last responded to any request. Its other responses spare the probes,
-    /// so many slow requests to one member cost little.
+    /// When each probed member last responded to any request. A recent response makes a probe
+    /// unnecessary, which keeps concurrent slow requests to one member cheap.
     #[cfg(feature = "unstable-hosting")]
     last_responses: BTreeMap<NodeId, Option<Instant>>,
 }

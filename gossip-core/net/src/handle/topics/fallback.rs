@@ -18,7 +18,7 @@ use crate::host::state::Host;
 use crate::host::waiters::{Interest, WaiterId};
 use crate::host::waits::Waiter;
 
-/// An owner is probed after each such part of its share of the time.
+/// The number of checks during an owner's share of the time.
 const PROBES_PER_SHARE: u32 = 8;
 const MIN_PROBE_PERIOD: Duration = Duration::from_millis(1);
 
@@ -39,7 +39,7 @@ pub(super) async fn first_answer(
         let mut asked = None;
         if let Some(owner) = unasked.next() {
             let waiter = Waiter::new(host, Interest::Item);
-            // Nobody could take over from the last owner.
+            // The last owner has no fallback, so it is not probed.
             asked = (unasked.len() > 0).then_some(waiter.id());
             let probing = asked.map_or(Probing::Off, |_| Probing::On);
             open.push(Box::pin(async move {
