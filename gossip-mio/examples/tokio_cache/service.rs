@@ -2,12 +2,13 @@
 //!
 //! It has two rings. A node enters or leaves the ring of [`STORE`] first, and that of [`SERVE`] once
 //! the documents have moved. Meanwhile, writes go to the owners in both. An acknowledged write thus
-//! survives the start, stop or crash of one node at a time, and no later read returns an older one.
+//! survives the start of any number of nodes, and the stop or crash of one at a time. No later read
+//! returns an older one.
 //!
 //! That does not hold across a partition, or a pause for which a node is marked down: its documents
 //! are stale until the hand-over reaches them. Deletes, expiry and a memory limit are omitted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,7 +22,7 @@ pub(crate) type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>
 pub(crate) type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// The topic of reads and writes. A node is in its ring while it has its documents.
-const SERVE: &str = "cache/serve";
+pub(crate) const SERVE: &str = "cache/serve";
 /// The topic of copies. Its ring says where the documents belong.
 const STORE: &str = "cache/store";
 /// The topic that asks a member to finish its hand-over. The answer is the digest of its ring.
@@ -216,8 +217,11 @@ impl Cache {
     /// Copies each document to its new owners, and evicts those that this node no longer owns.
     async fn hand_over(&self, previous: &Ring, ring: &Ring) -> Result<()> {
         let documents: Vec<_> = self.documents().values().cloned().collect();
+        let copies = self.copies(ring);
         for document in documents {
-            for owner in previous.moved(ring, &document.key, OWNERS) {
+            let mut receivers = previous.moved(ring, &document.key, OWNERS);
+            receivers.extend(previous.moved(ring, &document.key, copies));
+            for owner in BTreeSet::from_iter(receivers) {
                 self.copy_to(owner, &document).await?;
             }
             if !self.owners(&document.key).contains(&self.node.id()) {
@@ -245,8 +249,17 @@ impl Cache {
     /// A key's owners in both rings, which differ while a node fills or drains.
     fn owners(&self, key: &str) -> Vec<NodeId> {
         let mut owners = self.serving.get().owners(key, OWNERS);
-        owners.extend(self.storing.get().owners(key, OWNERS));
+        let storing = self.storing.get();
+        owners.extend(storing.owners(key, self.copies(&storing)));
         owners
+    }
+
+    /// The number of owners per key in the ring of [`STORE`]. Nodes that fill at the same time can
+    /// finish in any order, so each needs the keys that it would own without the others.
+    fn copies(&self, storing: &Ring) -> usize {
+        let serving = self.serving.get();
+        let filling = storing.members().filter(|it| !serving.contains(*it));
+        OWNERS + filling.count().saturating_sub(1)
     }
 
     fn document(&self, key: &str) -> Option<Arc<Document>> {

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use conformance::service::{Service, Simulation, Spawner};
+use gossip_net::Placement;
 
-use crate::service::Cache;
+use crate::service::{Cache, SERVE};
 
 const SECOND: Duration = Duration::from_secs(1);
 const KEYS: usize = 30;
@@ -158,6 +159,28 @@ fn a_new_node_has_its_documents_before_it_takes_calls() {
         test.assert_settles(node);
         assert_eq!(test.cluster.service(node).keys(), filled);
     }
+}
+
+#[test]
+fn nodes_that_start_together_serve_no_key_that_they_lack() {
+    let mut test = Test::start();
+    for _ in 0..8 {
+        test.cluster.add_node(|_| {});
+    }
+    let deadline = test.cluster.now() + 30 * SECOND;
+    while !has_servers(&test.cluster, 12) {
+        assert!(test.cluster.now() < deadline);
+        for (index, node) in test.cluster.handles().iter().enumerate() {
+            let ring = node.ring(Placement::serving(SERVE));
+            let held = test.cluster.service(index).keys();
+            for key in (0..KEYS).map(|key| format!("k{key}")) {
+                let is_owner = ring.owners(&key, 2).contains(&node.id());
+                assert!(!is_owner || held.contains(&key), "node {index} lacks {key}");
+            }
+        }
+        test.cluster.pass(SECOND / 1000);
+    }
+    test.assert_settles(0);
 }
 
 #[test]
