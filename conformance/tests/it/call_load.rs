@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use conformance::service::{Simulation, Spawner};
+use conformance::sim::HostId;
 use conformance::sim::network::{Delay, Effect, Scope};
 use conformance::testkit::{MILLI, SECOND};
 use futures_lite::StreamExt;
@@ -496,26 +497,25 @@ fn a_burst_of_small_calls_passes_a_link_with_a_short_queue() {
     }
 }
 
-#[test]
-#[ignore = "long"]
-fn retransmissions_let_a_long_queue_drain_after_an_outage() {
+/// Requests of 1 kB take half of a link with a long queue, which has an outage of 2 s. From then on,
+/// it loses a share of the answers. Returns the requests of 4 s that begin `recovery` after the outage.
+fn requests_after_outage(answer_loss: f64, recovery: Duration) -> Vec<Ended> {
     let link = Simulation::of(2).delay(Delay::constant(10 * MILLI));
     let mut cluster = settle(link.start(|node| serve_nested(node, Spawner::current())));
     let effect = Effect::Bandwidth {
-        bytes_per_s: 1_250_000,
-        buffer: SECOND,
+        bytes_per_s: 250_000,
+        buffer: 2 * SECOND,
     };
     cluster.disturb(Scope::Everywhere, effect.clone());
     let to = cluster.handle(0).id();
-    // The requests take less than half of the link.
     let call_for = |cluster: &mut Simulation, time: Duration| {
         let mut callers = Callers::default();
-        for _ in 0..time.as_millis() / 2 {
+        for _ in 0..time.as_millis() / 8 {
             callers.start(cluster, 1, async move |node, _| {
                 node.request(to, "work", numbered(0, 1000), 3 * SECOND)
                     .await
             });
-            cluster.pass(2 * MILLI);
+            cluster.pass(8 * MILLI);
         }
         callers
     };
@@ -524,10 +524,26 @@ fn retransmissions_let_a_long_queue_drain_after_an_outage() {
     call_for(&mut cluster, 2 * SECOND);
     cluster.heal();
     cluster.disturb(Scope::Everywhere, effect);
-    call_for(&mut cluster, 8 * SECOND);
-    for call in call_for(&mut cluster, SECOND).finish(&mut cluster) {
+    let server = [HostId::new(0)].into_iter().collect();
+    cluster.disturb(Scope::From(server), Effect::Loss(answer_loss));
+    call_for(&mut cluster, recovery);
+    call_for(&mut cluster, 4 * SECOND).finish(&mut cluster)
+}
+
+#[test]
+#[ignore = "long"]
+fn retransmissions_let_a_long_queue_drain_after_an_outage() {
+    for call in requests_after_outage(0.0, 8 * SECOND) {
         assert!(call.result.is_ok() && call.took < 200 * MILLI, "{call:?}");
     }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_long_queue_drains_although_many_second_answers_are_lost() {
+    let calls = requests_after_outage(0.35, 16 * SECOND);
+    let failed = calls.iter().filter(|it| it.result.is_err()).count();
+    assert!(25 * failed < calls.len(), "{failed} of {}", calls.len());
 }
 
 #[test]

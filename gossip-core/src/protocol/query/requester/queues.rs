@@ -6,6 +6,7 @@
 //! other path and ends with its queue.
 
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::base::identity::NodeId;
@@ -15,6 +16,9 @@ use crate::base::time::{Instant, part};
 
 /// The longest timeout that a queue causes, and how long one is assumed without a new sign of it.
 const MAX_QUEUE_TIME: Duration = Duration::from_secs(5);
+
+/// A full queue drops most copies, so few of the watched requests get their second answer.
+const MAX_WATCHED_REQUESTS: usize = 32;
 
 /// A request that was answered after a retransmission, and may get a second answer.
 #[derive(Clone, Copy, Debug)]
@@ -35,8 +39,7 @@ struct Queue {
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct Queues {
-    /// One at a time is enough, because behind a queue nearly all requests get a second answer.
-    repeated: Option<Repeated>,
+    repeated: Vec<Repeated>,
     members: BTreeMap<NodeId, Queue>,
 }
 
@@ -48,12 +51,14 @@ impl Queues {
     }
 
     pub(super) fn on_repeated(&mut self, repeated: Repeated) {
-        self.repeated.get_or_insert(repeated);
+        if self.repeated.len() < MAX_WATCHED_REQUESTS {
+            self.repeated.push(repeated);
+        }
     }
 
     /// Who may send a second answer with this ticket.
     pub(super) fn target_of(&self, ticket: Ticket) -> Option<Origin> {
-        let repeated = self.repeated.filter(|it| it.ticket == ticket)?;
+        let repeated = self.repeated.iter().find(|it| it.ticket == ticket)?;
         Some(repeated.target)
     }
 
@@ -65,13 +70,19 @@ impl Queues {
         ticket: Ticket,
         usual: Duration,
     ) {
-        let is_second = |it: &mut Repeated| it.ticket == ticket && it.target.id == from;
-        if let Some(first) = self.repeated.take_if(is_second) {
-            // One pause of a member is no reason for a long timeout.
-            let doubled = self.timeout(from).max(usual).saturating_mul(2);
-            let timeout = with_margin(first.took).min(doubled).min(MAX_QUEUE_TIME);
-            self.members.insert(from, Queue { timeout, seen: now });
+        let is_second = |it: &Repeated| it.ticket == ticket && it.target.id == from;
+        let Some(index) = self.repeated.iter().position(is_second) else {
+            return;
+        };
+        let first = self.repeated.swap_remove(index);
+        // One pause of a member releases many second answers, and is no reason for a long timeout.
+        let known = self.members.get(&from);
+        if known.is_some_and(|it| now - it.seen < part(it.timeout, 2)) {
+            return;
         }
+        let doubled = self.timeout(from).max(usual).saturating_mul(2);
+        let timeout = with_margin(first.took).min(doubled).min(MAX_QUEUE_TIME);
+        self.members.insert(from, Queue { timeout, seen: now });
     }
 
     /// Follows a draining queue by the time of a request that was sent once. Returns whether that
@@ -98,7 +109,7 @@ impl Queues {
     pub(super) fn forget_old(&mut self, now: Instant) {
         // The last copy left before the first answer arrived, and takes about as long.
         self.repeated
-            .take_if(|it| now - it.answered > with_margin(it.took).min(MAX_QUEUE_TIME));
+            .retain(|it| now - it.answered <= with_margin(it.took).min(MAX_QUEUE_TIME));
         self.members.retain(|_, it| now - it.seen <= MAX_QUEUE_TIME);
     }
 }
