@@ -21,8 +21,8 @@ use alloc::vec::Vec;
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::{Rng, SeedableRng};
-use siphasher::sip::SipHasher24 as SipHasher;
-use siphasher::sip128::SipHasher24;
+use siphasher::sip::SipHasher24;
+use siphasher::sip128::SipHasher13;
 
 use super::cipher::{self, NONCE_BYTES, TAG_BYTES};
 use super::frame::{FRAME_HEADER_BYTES, MAX_FRAME_OVERHEAD_BYTES};
@@ -51,7 +51,7 @@ impl Addressee {
     pub(crate) fn of(sender: Origin) -> Self {
         let (id, generation) = (sender.id.as_u64(), sender.generation.stamp().to_bits());
         let sender = (u128::from(id) << 64) | u128::from(generation);
-        let hash = SipHasher::new_with_keys(0, 2).hash(&sender.to_le_bytes());
+        let hash = SipHasher24::new_with_keys(0, 2).hash(&sender.to_le_bytes());
         // Zero is reserved for `ANYBODY`.
         Self(hash.max(1).to_le_bytes())
     }
@@ -226,7 +226,7 @@ impl Keyring {
         let (addressee, random) = nonce.split_first_chunk_mut::<ADDRESSEE_BYTES>()?;
         *addressee = to.0;
         self.nonces.fill_bytes(random);
-        let mixed = SipHasher24::new_with_key(&self.mixing).hash(sealed);
+        let mixed = SipHasher13::new_with_key(&self.mixing).hash(sealed);
         for (byte, mixed) in random.iter_mut().zip(mixed.as_bytes()) {
             *byte ^= mixed;
         }
