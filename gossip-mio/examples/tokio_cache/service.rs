@@ -28,6 +28,9 @@ const STORE: &str = "cache/store";
 /// The topic that asks a member to finish its hand-over. The answer is the digest of its ring.
 const HAND_OVER: &str = "cache/hand-over";
 
+const NOT_FOUND: &str = "not found";
+
+const MAX_READ_ATTEMPTS: usize = 100;
 const OWNERS: usize = 2;
 const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -69,11 +72,17 @@ impl Cache {
     /// Reads a document from its first owner, or from the second if that fails or lacks it.
     pub(crate) async fn get(&self, key: &str) -> Result<Option<String>> {
         let get = Value::from_json(&Operation::Get { key: key.into() })?;
-        match self.node.call_any(SERVE, key, OWNERS, get, TIMEOUT).await {
-            Ok(body) => Ok(Some(String::from_utf8(body.into())?)),
-            Err(RequestError::Failed(_)) => Ok(None),
-            Err(error) => Err(error.into()),
+        for _ in 0..MAX_READ_ATTEMPTS {
+            let read = self.node.call_any(SERVE, key, OWNERS, get.clone(), TIMEOUT);
+            match read.await {
+                Ok(body) => return Ok(Some(String::from_utf8(body.into())?)),
+                Err(RequestError::Failed(text)) if text == NOT_FOUND => return Ok(None),
+                // The rings differ for a moment.
+                Err(RequestError::Failed(_)) => self.node.sleep(RETRY_DELAY).await?,
+                Err(error) => return Err(error.into()),
+            }
         }
+        Err("the members disagree about the key's owners".into())
     }
 
     /// Writes a document to all its owners. After an error, it may have been written.
@@ -134,10 +143,12 @@ impl Cache {
 
     async fn answer(self, request: Request<Operation>) {
         match &request.payload {
+            // It may have evicted the document already.
+            Operation::Get { key } if !self.serves(key) => request.fail("not an owner"),
             Operation::Get { key } => match self.document(key) {
                 Some(document) => request.reply(document.body.as_str()),
                 // An error makes `call_any` ask the next owner.
-                None => request.fail("not found"),
+                None => request.fail(NOT_FOUND),
             },
             Operation::Put { key, body } => {
                 match self.node.timeout(TIMEOUT, self.write(key, body)).await {
@@ -244,6 +255,11 @@ impl Cache {
             }
         }
         Ok(())
+    }
+
+    fn serves(&self, key: &str) -> bool {
+        let owners = self.serving.get().owners(key, OWNERS);
+        owners.contains(&self.node.id())
     }
 
     /// A key's owners in both rings, which differ while a node fills or drains.

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use conformance::service::{Service, Simulation, Spawner};
+use conformance::sim::HostId;
+use conformance::sim::network::{Delay, Effect, Scope};
 use gossip_net::Placement;
 
 use crate::service::{Cache, SERVE};
@@ -179,6 +181,32 @@ fn nodes_that_start_together_serve_no_key_that_they_lack() {
             }
         }
         test.cluster.pass(SECOND / 1000);
+    }
+    test.assert_settles(0);
+}
+
+#[test]
+fn a_read_whose_ring_is_outdated_finds_the_document() {
+    let mut test = Test::start();
+    let (cache, expected) = (test.cluster.service(0), test.written.clone());
+    // Node 0 is the last to learn of the new servers, and its requests arrive late.
+    let delay = Effect::Delay(Delay::constant(SECOND / 10));
+    let slow = [HostId::new(0)].into_iter().collect();
+    test.cluster.disturb(Scope::Around(slow), delay);
+    for _ in 0..6 {
+        test.cluster.add_node(|_| {});
+    }
+    let deadline = test.cluster.now() + 30 * SECOND;
+    while !has_servers(&test.cluster, 10) {
+        assert!(test.cluster.now() < deadline);
+        for (key, body) in expected.iter().cloned().enumerate().take(5) {
+            let cache = cache.clone();
+            test.cluster.spawn(0, async move {
+                let read = cache.get(&format!("k{key}")).await.unwrap();
+                assert!(read == Some(body), "k{key}");
+            });
+        }
+        test.cluster.pass(SECOND / 20);
     }
     test.assert_settles(0);
 }
