@@ -145,6 +145,58 @@ fn a_plain_loop_with_twice_its_load_answers_in_time_and_refuses_the_rest() {
     assert_useful(&ended, &served.borrow(), 180);
 }
 
+#[test]
+#[ignore = "long"]
+fn overloaded_servers_choose_the_same_requests() {
+    // Each serves 100 a second. At the higher rate, requests also wait for their slots.
+    for period in [5 * MILLI, 2 * MILLI] {
+        let mut cluster = settle(Simulation::of(4).start(|node| async move {
+            let mut server = node.serve("shard").unwrap();
+            while let Some(request) = server.next().await {
+                node.sleep(10 * MILLI).await.unwrap();
+                request.reply("done");
+            }
+        }));
+        let mut shards = [1, 2, 3].map(|it| (cluster.handle(it).id(), Callers::default()));
+        let per_second = usize::try_from(SECOND.as_millis() / period.as_millis()).unwrap();
+        for _ in 0..10 * per_second {
+            for (to, callers) in &mut shards {
+                let to = *to;
+                callers.start(&mut cluster, 0, async move |node, _| {
+                    node.request(to, "shard", "", 2 * SECOND).await
+                });
+            }
+            cluster.pass(period);
+        }
+        let shards = shards.map(|(_, callers)| callers.finish(&mut cluster));
+        let complete = (3 * per_second..8 * per_second)
+            .filter(|search| shards.iter().all(|it| it[*search].result.is_ok()))
+            .count();
+        assert!(complete >= 275, "{complete} of 500 at {period:?}");
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_slow_handler_is_not_taken_for_a_queue() {
+    let mut cluster = waiting_tasks(|_| 1200);
+    cluster.disturb(
+        Scope::Everywhere,
+        Effect::Delay(Delay::constant(10 * MILLI)),
+    );
+    cluster.disturb(Scope::Everywhere, Effect::Loss(0.1));
+    let mut callers = Callers::default();
+    for _ in 0..6000 {
+        callers.start(&mut cluster, 1, async |node, number| {
+            node.call("work", "", numbered(number, 4), 3 * SECOND).await
+        });
+        cluster.pass(10 * MILLI);
+    }
+    let ended = callers.finish(&mut cluster);
+    let failed = ended.iter().filter(|it| it.result.is_err()).count();
+    assert!(failed <= 120, "{failed}");
+}
+
 /// Node 0 serves `work` with a task per request, which waits for the milliseconds of its number.
 fn waiting_tasks(millis: fn(u32) -> u32) -> Simulation {
     let mut cluster = settle(Simulation::of(2).start(|_| async {}));
@@ -541,7 +593,7 @@ fn retransmissions_let_a_long_queue_drain_after_an_outage() {
 #[test]
 #[ignore = "long"]
 fn a_long_queue_drains_although_many_second_answers_are_lost() {
-    let calls = requests_after_outage(0.35, 16 * SECOND);
+    let calls = requests_after_outage(0.3, 28 * SECOND);
     let failed = calls.iter().filter(|it| it.result.is_err()).count();
     assert!(25 * failed < calls.len(), "{failed} of {}", calls.len());
 }

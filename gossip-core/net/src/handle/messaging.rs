@@ -103,7 +103,7 @@ impl Handle {
 
     /// Receives the queries that arrive for `topic` from now on, instead of the event queues.
     /// Respond to each with [`Handle::answer`] before its `deadline`. The oldest comes first,
-    /// unless it has used a quarter of its timeout; then the newest does. The node refuses a query
+    /// unless it has used a quarter of its timeout; then a new one does. The node refuses a query
     /// that is still unread shortly before its deadline.
     ///
     /// If there are several receivers for a topic, each query goes to one of them. When the

@@ -12,7 +12,7 @@
 //! | [`budgets`], [`sizes`] | Their limits |
 //! | [`responder`] | Incoming requests: each is delivered or refused once |
 //! | [`incoming`], [`open`], [`shares`] | Their decoded form, their state and their limits |
-//! | [`topics`] | The queues of the topics that have their own consumer |
+//! | [`topics`], [`priorities`] | The queues of the topics that have their own consumer, and their order |
 //! | `parts`, [`assembly`], [`large_answers`] | Payloads that exceed a datagram |
 //! | [`ages`] | How long they have waited in the socket |
 //! | [`finished`] | The records and answers of finished incoming requests |
@@ -39,6 +39,7 @@ mod large_answers;
 mod open;
 #[cfg(feature = "map")]
 mod parts;
+mod priorities;
 mod requester;
 mod responder;
 mod schedule;
@@ -76,7 +77,11 @@ pub(crate) use requester::{NewQuery, Report, Requester};
 pub(crate) use responder::Responder;
 use sizes::{Path, SizeLimit, check_size};
 #[cfg(feature = "unstable-hosting")]
-pub use {open::refusal_margin, responder::TakenRequest};
+pub use {
+    open::refusal_margin,
+    priorities::{Priorities, Priority},
+    responder::TakenRequest,
+};
 
 /// The query component. See the [module](self).
 #[derive(Debug)]

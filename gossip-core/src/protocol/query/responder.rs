@@ -300,7 +300,7 @@ impl Responder {
             stale_at: open.stale_at(),
             refuse_at: open.refuse_at(),
         };
-        match self.topics.push(&open.topic, queued) {
+        match self.topics.push(env.now, &open.topic, queued, open.timeout) {
             Ok(number) => self.set_stage(effects, token, Stage::Queued(number)),
             Err(payload) => {
                 effects.emit(Event::Query {

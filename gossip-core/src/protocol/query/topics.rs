@@ -10,6 +10,8 @@
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use core::time::Duration;
 
+use super::priorities::{Priorities, Priority};
+use super::tickets::time_of;
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
 use crate::base::query_id::AnswerToken;
@@ -33,15 +35,30 @@ pub(super) struct Queued {
     pub(super) refuse_at: Instant,
 }
 
+impl Queued {
+    fn priority(&self) -> Priority {
+        Priority::at(Duration::from_millis(time_of(self.token.ticket)))
+    }
+}
+
 #[derive(Debug, Default)]
 struct Queue {
     /// By order of arrival.
     requests: BTreeMap<u64, Queued>,
+    priorities: Priorities<u64>,
     /// The request that had the last turn of the oldest, while a backlog of answers holds requests
     /// back. The newest then go first, until another one has a large answer.
     last_oldest: Option<AnswerToken>,
     /// Whether a backlog has held back a request since the queue was last empty.
     is_held_back: bool,
+}
+
+impl Queue {
+    fn remove(&mut self, number: u64) -> Option<Queued> {
+        let request = self.requests.remove(&number)?;
+        self.priorities.remove(request.priority(), number);
+        Some(request)
+    }
 }
 
 /// See the [module](self).
@@ -76,12 +93,25 @@ impl Topics {
     }
 
     /// Queues a request and returns its number, or else its payload if the topic is not claimed.
-    pub(super) fn push(&mut self, topic: &Key, request: Queued) -> Result<u64, Value> {
+    pub(super) fn push(
+        &mut self,
+        now: Instant,
+        topic: &Key,
+        request: Queued,
+        timeout: Duration,
+    ) -> Result<u64, Value> {
         let Some(queue) = self.claimed.get_mut(topic) else {
             return Err(request.payload);
         };
         self.next_number = self.next_number.wrapping_add(1);
         queue.is_held_back &= !queue.requests.is_empty();
+        let oldest = queue.requests.values().next();
+        if oldest.is_some_and(|it| it.stale_at <= now) {
+            let priority = request.priority();
+            queue
+                .priorities
+                .insert(now, priority, self.next_number, timeout);
+        }
         queue.requests.insert(self.next_number, request);
         self.due.insert(topic.clone());
         Ok(self.next_number)
@@ -89,7 +119,7 @@ impl Topics {
 
     pub(super) fn remove(&mut self, topic: &Key, number: u64) {
         if let Some(queue) = self.claimed.get_mut(topic) {
-            queue.requests.remove(&number);
+            queue.remove(number);
         }
     }
 
@@ -102,7 +132,8 @@ impl Topics {
     /// Takes the request to serve next: the oldest, unless that is stale.
     ///
     /// Under overload, the oldest is always about to expire. It would be answered too late, and so
-    /// would each one after it. The newest still has its time, and the old ones are refused.
+    /// would each one after it. A new one still has its time, so the one with the best
+    /// [priority](super::priorities) goes first, or else the newest. The old ones are refused.
     ///
     /// Behind a backlog of large answers, the oldest and the newest take turns. Nothing shows which
     /// request has a small answer, but one that does then waits for at most two large ones, unless
@@ -115,23 +146,28 @@ impl Topics {
     ) -> Option<Queued> {
         let queue = self.claimed.get_mut(topic)?;
         let is_held_back = queue.is_held_back;
-        let mut candidates = queue
-            .requests
-            .iter()
-            .filter(|(_, it)| now < it.refuse_at && !must_wait(it.requester, is_held_back));
+        let is_candidate =
+            |it: &Queued| now < it.refuse_at && !must_wait(it.requester, is_held_back);
+        let mut candidates = queue.requests.iter().filter(|(_, it)| is_candidate(it));
         let Some((mut number, oldest)) = candidates.next() else {
             queue.is_held_back = !queue.requests.is_empty();
             return None;
         };
-        let is_newest_first =
-            oldest.stale_at <= now || (is_held_back && queue.last_oldest.is_some());
+        let is_overloaded = oldest.stale_at <= now;
+        if is_overloaded
+            && !is_held_back
+            && let Some(first) = queue.priorities.first(now)
+            && queue.requests.get(&first).is_some_and(is_candidate)
+        {
+            return queue.remove(first);
+        }
+        let is_newest_first = is_overloaded || (is_held_back && queue.last_oldest.is_some());
         if is_newest_first && let Some((newest, _)) = candidates.next_back() {
             number = newest;
         } else if is_held_back {
             queue.last_oldest = Some(oldest.token);
         }
-        let number = *number;
-        queue.requests.remove(&number)
+        queue.remove(*number)
     }
 
     /// Records that a handler has finished, which may make room in a backlog.

@@ -216,7 +216,8 @@ impl Load {
         let mut limit = self.limit.filter(|_| is_needed)?;
         // A shared resource keeps its rate under a limit. A falling one shows another cause, unless
         // a lift has brought the lateness back.
-        let fallen = if self.was_lifted { 0 } else { self.peak / 2 };
+        let by_a_quarter = self.peak.saturating_sub(self.peak / 4);
+        let fallen = if self.was_lifted { 0 } else { by_a_quarter };
         if limit < self.peak && limit <= lowest.max(fallen) {
             let demand = self.demand.saturating_mul(LIMIT_PER_RISE);
             limit = limit.max(demand.min(self.peak.saturating_mul(2)));

@@ -34,7 +34,7 @@ type Decode<T> = fn(Value) -> Result<T, String>;
 /// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
 /// node running, and ends when the node stops.
 ///
-/// Under overload, it yields the newest requests first. Once most handlers finish too late, it also
+/// Under overload, it yields new requests first. Once most handlers finish too late, it also
 /// limits how many run at once. The node refuses the others before their callers time out.
 #[derive(Debug)]
 #[must_use = "the node serves the topic only until this is dropped"]

@@ -10,7 +10,7 @@ use gossip_core::hosting::{HostedRequests, NoAnswer, RequestLane};
 use gossip_core::{CommandError, Instant, Key, NodeId, QueryId, Status, Value};
 
 use super::reply::decode;
-use super::table::{NewRequest, Outcome, Probing, take_next};
+use super::table::{NewRequest, Outcome, Probing};
 use crate::api::items::{RequestError, SendError};
 use crate::host::state::{Host, State};
 use crate::host::waiters::{Interest, WaiterId};
@@ -40,7 +40,7 @@ impl State {
         let mut waiting = std::mem::take(&mut self.requests.waiting);
         waiting.retain(|lane, queue| {
             while self.node.has_request_slot(lane)
-                && let Some((caller, request)) = take_next(now, queue)
+                && let Some((caller, request)) = queue.take_next(now)
             {
                 let started = if request.is_too_late(now) {
                     Err(RequestError::Busy)
@@ -85,7 +85,7 @@ impl State {
 
     fn is_waiting_for_slot(&self, caller: WaiterId, lane: Option<&RequestLane>) -> bool {
         let queue = lane.and_then(|lane| self.requests.waiting.get(lane));
-        queue.is_some_and(|it| it.contains_key(&caller))
+        queue.is_some_and(|it| it.contains(caller))
     }
 
     /// Removes a request whose caller no longer waits. `lane` is where it had to wait for a slot.
@@ -95,7 +95,7 @@ impl State {
         }
         if let Some(lane) = lane
             && let Some(queue) = self.requests.waiting.get_mut(lane)
-            && queue.remove(&caller).is_some()
+            && queue.remove(caller).is_some()
         {
             if queue.is_empty() {
                 self.requests.waiting.remove(lane);
@@ -163,7 +163,7 @@ impl<'a> RequestWait<'a> {
                 .check_request(Some(to), &request.topic, &request.payload);
             checked.map_err(SendError::from)?;
             let queue = state.requests.waiting.entry(lane.clone()).or_default();
-            queue.insert(waiter.id(), request);
+            queue.insert(now, waiter.id(), request);
         } else {
             state.start(now, waiter.id(), request)?;
             state.request_turn();

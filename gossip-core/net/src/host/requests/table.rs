@@ -1,8 +1,9 @@
 //! The requests that a host keeps outside its node. [`sending`](super::sending) has the logic.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use gossip_core::hosting::{RequestLane, refusal_margin};
+use gossip_core::hosting::{Priorities, Priority, RequestLane, refusal_margin};
 use gossip_core::util::part;
 use gossip_core::{Instant, Key, NodeId, QueryId, Targets, Value};
 
@@ -14,8 +15,8 @@ pub(crate) type Outcome = Result<Value, RequestError>;
 /// The requests of this node's handles. Each is in one of these maps, or open in the node.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
-    /// Those that wait for a slot, by lane. Ids rise, so the first is the oldest.
-    pub(crate) waiting: BTreeMap<RequestLane, BTreeMap<WaiterId, NewRequest>>,
+    /// Those that wait for a slot, by lane.
+    pub(crate) waiting: BTreeMap<RequestLane, SlotQueue>,
     /// Those whose callers have yet to take the outcome.
     pub(crate) outcomes: BTreeMap<WaiterId, Outcome>,
     /// The queries that wait until the node has found its cluster.
@@ -50,22 +51,67 @@ pub(crate) enum Probing {
 impl NewRequest {
     /// Whether it has so little time left that sending it would only make its outcome unknown.
     pub(crate) fn is_too_late(&self, now: Instant) -> bool {
-        self.deadline - now <= refusal_margin(self.deadline - self.began)
+        self.deadline - now <= refusal_margin(self.timeout())
+    }
+
+    fn timeout(&self) -> Duration {
+        self.deadline - self.began
+    }
+
+    fn priority(&self) -> Priority {
+        Priority::at(self.began - Instant::ORIGIN)
     }
 }
 
-/// Takes the request that gets a free slot: the oldest, unless it has used a quarter of its timeout.
-///
-/// Under overload, the oldest is always about to expire. It would be served too late, and so would
-/// each one after it. The newest still has its time, and the old ones end without being sent.
-pub(crate) fn take_next(
-    now: Instant,
-    queue: &mut BTreeMap<WaiterId, NewRequest>,
-) -> Option<(WaiterId, NewRequest)> {
-    let (_, oldest) = queue.first_key_value()?;
-    if now - oldest.began < part(oldest.deadline - oldest.began, 4) {
-        queue.pop_first()
-    } else {
-        queue.pop_last()
+/// The requests that wait for a slot of one lane.
+#[derive(Debug, Default)]
+pub(crate) struct SlotQueue {
+    /// Ids rise, so the first is the oldest.
+    requests: BTreeMap<WaiterId, NewRequest>,
+    priorities: Priorities<WaiterId>,
+}
+
+impl SlotQueue {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.requests.is_empty()
+    }
+
+    pub(crate) fn contains(&self, caller: WaiterId) -> bool {
+        self.requests.contains_key(&caller)
+    }
+
+    pub(crate) fn insert(&mut self, now: Instant, caller: WaiterId, request: NewRequest) {
+        if self.is_overloaded(now) {
+            self.priorities
+                .insert(now, request.priority(), caller, request.timeout());
+        }
+        self.requests.insert(caller, request);
+    }
+
+    pub(crate) fn remove(&mut self, caller: WaiterId) -> Option<NewRequest> {
+        let request = self.requests.remove(&caller)?;
+        self.priorities.remove(request.priority(), caller);
+        Some(request)
+    }
+
+    /// Takes the request that gets a free slot: the oldest, unless the queue is overloaded.
+    ///
+    /// The oldest is then always about to expire. It would be served too late, and so would each one
+    /// after it. A new one still has its time, so the one with the best priority goes first, or else
+    /// the newest. The old ones end without being sent.
+    pub(crate) fn take_next(&mut self, now: Instant) -> Option<(WaiterId, NewRequest)> {
+        let caller = if self.is_overloaded(now) {
+            let newest = self.requests.keys().next_back().copied();
+            self.priorities.first(now).or(newest)?
+        } else {
+            *self.requests.keys().next()?
+        };
+        Some((caller, self.remove(caller)?))
+    }
+
+    /// Whether the oldest request has used a quarter of its timeout.
+    fn is_overloaded(&self, now: Instant) -> bool {
+        let oldest = self.requests.values().next();
+        oldest.is_some_and(|it| now - it.began >= part(it.timeout(), 4))
     }
 }

@@ -1,8 +1,8 @@
 //! Detects the queues that delay answers beyond the retransmission timeout (rule Q3).
 //!
 //! Behind such a queue, every request is repeated, so none gives an RTT sample, and the copies keep
-//! the queue full. A second answer to one request reveals that: neither a loss nor a slow handler
-//! gives one. The delay is kept per member and apart from the RTT estimate, so that it affects no
+//! the queue full. A second answer to one request reveals that, if it comes late: a loss gives none,
+//! and a slow handler only a prompt one. The delay is kept per member and apart from the RTT estimate, so that it affects no
 //! other path and ends with its queue.
 
 use alloc::collections::BTreeMap;
@@ -27,6 +27,7 @@ pub(super) struct Repeated {
     pub(super) target: Origin,
     /// The time from its first transmission to its first answer.
     pub(super) took: Duration,
+    pub(super) last_sent: Instant,
     pub(super) answered: Instant,
 }
 
@@ -75,6 +76,10 @@ impl Queues {
             return;
         };
         let first = self.repeated.swap_remove(index);
+        // The last copy has crossed the answer of a slow handler.
+        if now - first.last_sent < usual {
+            return;
+        }
         // One pause of a member releases many second answers, and is no reason for a long timeout.
         let known = self.members.get(&from);
         if known.is_some_and(|it| now - it.seen < part(it.timeout, 2)) {

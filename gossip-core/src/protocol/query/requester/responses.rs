@@ -56,6 +56,7 @@ impl Requester {
                         generation,
                     },
                     took: env.now - query.began,
+                    last_sent: attempt.sent,
                     answered: env.now,
                 };
                 self.open.queues.on_repeated(repeated);
