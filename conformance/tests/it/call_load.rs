@@ -593,7 +593,7 @@ fn retransmissions_let_a_long_queue_drain_after_an_outage() {
 #[test]
 #[ignore = "long"]
 fn a_long_queue_drains_although_many_second_answers_are_lost() {
-    let calls = requests_after_outage(0.3, 28 * SECOND);
+    let calls = requests_after_outage(0.3, 20 * SECOND);
     let failed = calls.iter().filter(|it| it.result.is_err()).count();
     assert!(25 * failed < calls.len(), "{failed} of {}", calls.len());
 }
