@@ -176,6 +176,51 @@ fn overloaded_servers_choose_the_same_requests() {
     }
 }
 
+/// Node 0 serves 50 requests a second, and node 1 offers it twice as many. Node 2 polls it in each
+/// `period`, ten times at different phases. Returns how many of each phase were answered.
+fn answered_polls(load_timeout: Duration, period: Duration, rounds: u32) -> Vec<usize> {
+    let mut cluster = settle(Simulation::of(3).start(|node| async move {
+        let mut server = node.serve("work").unwrap();
+        while let Some(request) = server.next().await {
+            node.sleep(20 * MILLI).await.unwrap();
+            request.reply("done");
+        }
+    }));
+    let (to, mut load) = (cluster.handle(0).id(), Callers::default());
+    let mut phases: [Callers; 10] = Default::default();
+    for _ in 0..rounds {
+        for polls in &mut phases {
+            polls.start(&mut cluster, 2, async move |node, _| {
+                node.request(to, "work", "", SECOND).await
+            });
+            for _ in 0..period.as_millis() / 100 {
+                load.start(&mut cluster, 1, async move |node, _| {
+                    node.request(to, "work", "", load_timeout).await
+                });
+                cluster.pass(10 * MILLI);
+            }
+        }
+    }
+    let ended = phases.into_iter().map(|it| it.finish(&mut cluster));
+    ended
+        .map(|polls| polls.iter().filter(|it| it.result.is_ok()).count())
+        .collect()
+}
+
+#[test]
+#[ignore = "long"]
+fn an_overloaded_server_starves_no_periodic_caller() {
+    let answered = answered_polls(SECOND, 8 * SECOND, 16);
+    assert!(answered.iter().all(|it| *it >= 1), "{answered:?}");
+}
+
+#[test]
+#[ignore = "long"]
+fn a_short_timeout_does_not_expire_behind_long_ones() {
+    let answered = answered_polls(40 * SECOND, SECOND, 10);
+    assert!(answered.iter().sum::<usize>() >= 90, "{answered:?}");
+}
+
 #[test]
 #[ignore = "long"]
 fn a_slow_handler_is_not_taken_for_a_queue() {

@@ -24,7 +24,7 @@ pub use crate::api::command::check_timeout;
 pub use crate::api::seed::split_host_port;
 pub use crate::base::key_value::OFFER_PREFIX;
 pub use crate::model::replica::{KeyCopy, ListingPage, MAX_CHANGED_KEYS};
-pub use crate::protocol::query::{NoAnswer, Priorities, Priority, TakenRequest, refusal_margin};
+pub use crate::protocol::query::{NoAnswer, Priorities, TakenRequest, refusal_margin};
 pub use effect::Effect;
 pub use events::HostedEvents;
 pub use lifecycle::HostedLifecycle;

@@ -77,11 +77,7 @@ pub(crate) use requester::{NewQuery, Report, Requester};
 pub(crate) use responder::Responder;
 use sizes::{Path, SizeLimit, check_size};
 #[cfg(feature = "unstable-hosting")]
-pub use {
-    open::refusal_margin,
-    priorities::{Priorities, Priority},
-    responder::TakenRequest,
-};
+pub use {open::refusal_margin, priorities::Priorities, responder::TakenRequest};
 
 /// The query component. See the [module](self).
 #[derive(Debug)]

@@ -12,37 +12,21 @@
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 
+use siphasher::sip::SipHasher13;
+
 use crate::base::time::{Instant, part};
 
 /// The requests that begin within one such period share their priority.
 const PRIORITY_PERIOD_MS: u128 = 16;
 
-/// 2¹⁶ divided by the golden ratio. It spreads the priorities of any run of periods evenly, so a
-/// caller with a fixed rhythm is neither favoured nor starved.
-const PRIORITY_STEP: u16 = 40_503;
-
 /// A request keeps its priority for this part of its timeout, which leaves its handler the rest.
 const PRIORITY_TIMES_PER_TIMEOUT: u32 = 16;
-
-/// The priority of a request. The lowest is served first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Priority(u16);
-
-impl Priority {
-    /// The priority of a request that began at this time of its requester's clock.
-    #[must_use]
-    pub const fn at(began: Duration) -> Self {
-        let period = began.as_millis().div_euclid(PRIORITY_PERIOD_MS);
-        let [low, high, ..] = period.to_le_bytes();
-        Self(u16::from_le_bytes([low, high]).wrapping_mul(PRIORITY_STEP))
-    }
-}
 
 /// The requests that have recently joined an overloaded queue, by their keys in that queue.
 #[derive(Debug)]
 pub struct Priorities<K> {
-    /// When each loses its priority.
-    requests: BTreeMap<(Priority, K), Instant>,
+    /// When each loses its priority. The lowest is served first.
+    requests: BTreeMap<(u64, K), Instant>,
 }
 
 impl<K> Default for Priorities<K> {
@@ -54,15 +38,18 @@ impl<K> Default for Priorities<K> {
 }
 
 impl<K: Copy + Ord> Priorities<K> {
-    /// Adds a request. [Remove](Self::remove) it when it leaves its queue.
-    pub fn insert(&mut self, now: Instant, priority: Priority, key: K, timeout: Duration) {
+    /// Adds a request that `began` at that time of its requester's clock. [Remove](Self::remove) it
+    /// when it leaves its queue.
+    pub fn insert(&mut self, now: Instant, began: Duration, key: K, timeout: Duration) {
         let until = now + part(timeout, PRIORITY_TIMES_PER_TIMEOUT);
-        self.requests.insert((priority, key), until);
+        self.requests.insert((priority(began), key), until);
     }
 
     /// Removes a request, if it is here.
-    pub fn remove(&mut self, priority: Priority, key: K) {
-        self.requests.remove(&(priority, key));
+    pub fn remove(&mut self, began: Duration, key: K) {
+        if !self.requests.is_empty() {
+            self.requests.remove(&(priority(began), key));
+        }
     }
 
     /// The request to serve next, if any still has its priority.
@@ -75,4 +62,10 @@ impl<K: Copy + Ord> Priorities<K> {
             first.remove();
         }
     }
+}
+
+/// A hash, because a linear function would starve callers with certain rhythms.
+fn priority(began: Duration) -> u64 {
+    let period = began.as_millis().div_euclid(PRIORITY_PERIOD_MS);
+    SipHasher13::new().hash(&period.to_le_bytes())
 }

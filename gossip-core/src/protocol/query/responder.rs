@@ -297,10 +297,11 @@ impl Responder {
             token,
             requester: open.source.sender,
             payload,
+            arrived: env.now,
             stale_at: open.stale_at(),
             refuse_at: open.refuse_at(),
         };
-        match self.topics.push(env.now, &open.topic, queued, open.timeout) {
+        match self.topics.push(&open.topic, queued, open.timeout) {
             Ok(number) => self.set_stage(effects, token, Stage::Queued(number)),
             Err(payload) => {
                 effects.emit(Event::Query {

@@ -10,7 +10,7 @@
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use core::time::Duration;
 
-use super::priorities::{Priorities, Priority};
+use super::priorities::Priorities;
 use super::tickets::time_of;
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
@@ -29,6 +29,7 @@ pub(super) struct Queued {
     pub(super) token: AnswerToken,
     pub(super) requester: Origin,
     pub(super) payload: Value,
+    pub(super) arrived: Instant,
     /// From then on, it has waited for so long that newer requests go first.
     pub(super) stale_at: Instant,
     /// From then on, it is refused.
@@ -36,8 +37,9 @@ pub(super) struct Queued {
 }
 
 impl Queued {
-    fn priority(&self) -> Priority {
-        Priority::at(Duration::from_millis(time_of(self.token.ticket)))
+    /// By its requester's clock.
+    fn began(&self) -> Duration {
+        Duration::from_millis(time_of(self.token.ticket))
     }
 }
 
@@ -56,7 +58,7 @@ struct Queue {
 impl Queue {
     fn remove(&mut self, number: u64) -> Option<Queued> {
         let request = self.requests.remove(&number)?;
-        self.priorities.remove(request.priority(), number);
+        self.priorities.remove(request.began(), number);
         Some(request)
     }
 }
@@ -95,22 +97,24 @@ impl Topics {
     /// Queues a request and returns its number, or else its payload if the topic is not claimed.
     pub(super) fn push(
         &mut self,
-        now: Instant,
         topic: &Key,
         request: Queued,
         timeout: Duration,
     ) -> Result<u64, Value> {
+        let now = request.arrived;
         let Some(queue) = self.claimed.get_mut(topic) else {
             return Err(request.payload);
         };
         self.next_number = self.next_number.wrapping_add(1);
         queue.is_held_back &= !queue.requests.is_empty();
         let oldest = queue.requests.values().next();
-        if oldest.is_some_and(|it| it.stale_at <= now) {
-            let priority = request.priority();
+        // Behind requests with longer timeouts, it could expire before any of them is stale.
+        let max_wait = request.stale_at - now;
+        if oldest.is_some_and(|it| it.stale_at <= now || now - it.arrived > max_wait) {
+            let began = request.began();
             queue
                 .priorities
-                .insert(now, priority, self.next_number, timeout);
+                .insert(now, began, self.next_number, timeout);
         }
         queue.requests.insert(self.next_number, request);
         self.due.insert(topic.clone());
@@ -154,8 +158,7 @@ impl Topics {
             return None;
         };
         let is_overloaded = oldest.stale_at <= now;
-        if is_overloaded
-            && !is_held_back
+        if !is_held_back
             && let Some(first) = queue.priorities.first(now)
             && queue.requests.get(&first).is_some_and(is_candidate)
         {

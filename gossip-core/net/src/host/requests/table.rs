@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use gossip_core::hosting::{Priorities, Priority, RequestLane, refusal_margin};
+use gossip_core::hosting::{Priorities, RequestLane, refusal_margin};
 use gossip_core::util::part;
 use gossip_core::{Instant, Key, NodeId, QueryId, Targets, Value};
 
@@ -57,10 +57,6 @@ impl NewRequest {
     fn timeout(&self) -> Duration {
         self.deadline - self.began
     }
-
-    fn priority(&self) -> Priority {
-        Priority::at(self.began - Instant::ORIGIN)
-    }
 }
 
 /// The requests that wait for a slot of one lane.
@@ -81,16 +77,18 @@ impl SlotQueue {
     }
 
     pub(crate) fn insert(&mut self, now: Instant, caller: WaiterId, request: NewRequest) {
-        if self.is_overloaded(now) {
-            self.priorities
-                .insert(now, request.priority(), caller, request.timeout());
+        let timeout = request.timeout();
+        if self.is_overloaded(now, timeout) {
+            let began = request.began - Instant::ORIGIN;
+            self.priorities.insert(now, began, caller, timeout);
         }
         self.requests.insert(caller, request);
     }
 
     pub(crate) fn remove(&mut self, caller: WaiterId) -> Option<NewRequest> {
         let request = self.requests.remove(&caller)?;
-        self.priorities.remove(request.priority(), caller);
+        self.priorities
+            .remove(request.began - Instant::ORIGIN, caller);
         Some(request)
     }
 
@@ -100,18 +98,19 @@ impl SlotQueue {
     /// after it. A new one still has its time, so the one with the best priority goes first, or else
     /// the newest. The old ones end without being sent.
     pub(crate) fn take_next(&mut self, now: Instant) -> Option<(WaiterId, NewRequest)> {
-        let caller = if self.is_overloaded(now) {
-            let newest = self.requests.keys().next_back().copied();
-            self.priorities.first(now).or(newest)?
+        let caller = if let Some(caller) = self.priorities.first(now) {
+            caller
+        } else if self.is_overloaded(now, Duration::MAX) {
+            *self.requests.keys().next_back()?
         } else {
             *self.requests.keys().next()?
         };
         Some((caller, self.remove(caller)?))
     }
 
-    /// Whether the oldest request has used a quarter of its timeout.
-    fn is_overloaded(&self, now: Instant) -> bool {
+    /// Whether the oldest request has waited for a quarter of its timeout, or of this shorter one.
+    fn is_overloaded(&self, now: Instant, timeout: Duration) -> bool {
         let oldest = self.requests.values().next();
-        oldest.is_some_and(|it| now - it.began >= part(it.timeout(), 4))
+        oldest.is_some_and(|it| now - it.began >= part(it.timeout().min(timeout), 4))
     }
 }
