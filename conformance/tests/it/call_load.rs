@@ -178,7 +178,12 @@ fn overloaded_servers_choose_the_same_requests() {
 
 /// Node 0 serves 50 requests a second, and node 1 offers it twice as many. Node 2 polls it in each
 /// `period`, ten times at different phases. Returns how many of each phase were answered.
-fn answered_polls(load_timeout: Duration, period: Duration, rounds: u32) -> Vec<usize> {
+fn answered_polls(
+    load_timeout: Duration,
+    poll_timeout: Duration,
+    period: Duration,
+    rounds: u32,
+) -> Vec<usize> {
     let mut cluster = settle(Simulation::of(3).start(|node| async move {
         let mut server = node.serve("work").unwrap();
         while let Some(request) = server.next().await {
@@ -191,7 +196,7 @@ fn answered_polls(load_timeout: Duration, period: Duration, rounds: u32) -> Vec<
     for _ in 0..rounds {
         for polls in &mut phases {
             polls.start(&mut cluster, 2, async move |node, _| {
-                node.request(to, "work", "", SECOND).await
+                node.request(to, "work", "", poll_timeout).await
             });
             for _ in 0..period.as_millis() / 100 {
                 load.start(&mut cluster, 1, async move |node, _| {
@@ -210,15 +215,22 @@ fn answered_polls(load_timeout: Duration, period: Duration, rounds: u32) -> Vec<
 #[test]
 #[ignore = "long"]
 fn an_overloaded_server_starves_no_periodic_caller() {
-    let answered = answered_polls(SECOND, 8 * SECOND, 16);
+    let answered = answered_polls(SECOND, SECOND, 8 * SECOND, 16);
     assert!(answered.iter().all(|it| *it >= 1), "{answered:?}");
 }
 
 #[test]
 #[ignore = "long"]
 fn a_short_timeout_does_not_expire_behind_long_ones() {
-    let answered = answered_polls(40 * SECOND, SECOND, 10);
+    let answered = answered_polls(40 * SECOND, SECOND, SECOND, 10);
     assert!(answered.iter().sum::<usize>() >= 90, "{answered:?}");
+}
+
+#[test]
+#[ignore = "long"]
+fn a_long_timeout_does_not_expire_behind_short_ones() {
+    let answered = answered_polls(SECOND, 10 * SECOND, 5 * SECOND, 10);
+    assert_eq!(answered, [10; 10]);
 }
 
 #[test]

@@ -62,6 +62,19 @@ fn a_node_that_leaves_during_the_wait_does_not_end_it() {
 }
 
 #[test]
+fn a_write_from_before_the_first_contact_spreads_during_the_wait() {
+    let mut cluster = stopped(3, 0..3);
+    cluster.start(0);
+    cluster.pass(SECOND);
+    cluster.put(0, "limit", "500");
+    (1..3).for_each(|number| cluster.start(number));
+    cluster.pass(4 * SECOND);
+    cluster.crash(0);
+    cluster.until(30 * SECOND, are_ready(&[1, 2]));
+    cluster.assert_all_read("limit", &["500"]);
+}
+
+#[test]
 fn the_wait_does_not_count_a_pause_of_the_waiting_node() {
     let mut cluster = stopped(1, [0]);
     cluster.start(0);

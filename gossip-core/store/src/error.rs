@@ -63,6 +63,6 @@ pub enum NotStored {
     #[error("not on the disk yet{}", .0.as_ref().map(|why| format!(": {why}")).unwrap_or_default())]
     Late(Option<String>),
     /// The node has no store, or has stopped.
-    #[error("the node has no store: start it with `restore`")]
+    #[error("the node has no store: start it with one, through `Builder::store` or `restore`")]
     NoStore,
 }

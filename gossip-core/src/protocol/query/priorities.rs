@@ -27,12 +27,15 @@ const PRIORITY_TIMES_PER_TIMEOUT: u32 = 16;
 pub struct Priorities<K> {
     /// When each loses its priority. The lowest is served first.
     requests: BTreeMap<(u64, K), Instant>,
+    /// Whether the last turn went to one of them.
+    had_turn: bool,
 }
 
 impl<K> Default for Priorities<K> {
     fn default() -> Self {
         Self {
             requests: BTreeMap::new(),
+            had_turn: false,
         }
     }
 }
@@ -52,8 +55,16 @@ impl<K: Copy + Ord> Priorities<K> {
         }
     }
 
-    /// The request to serve next, if any still has its priority.
-    pub fn first(&mut self, now: Instant) -> Option<K> {
+    /// The request to serve next, if any still has its priority. Until `oldest_stale_at`, the oldest
+    /// request of the queue gets every second turn, so that short timeouts do not starve long ones.
+    pub fn next_turn(&mut self, now: Instant, oldest_stale_at: Instant) -> Option<K> {
+        let is_turn_of_oldest = self.had_turn && now < oldest_stale_at;
+        let first = self.first(now).filter(|_| !is_turn_of_oldest);
+        self.had_turn = first.is_some();
+        first
+    }
+
+    fn first(&mut self, now: Instant) -> Option<K> {
         loop {
             let first = self.requests.first_entry()?;
             if now < *first.get() {

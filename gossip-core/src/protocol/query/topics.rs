@@ -159,7 +159,7 @@ impl Topics {
         };
         let is_overloaded = oldest.stale_at <= now;
         if !is_held_back
-            && let Some(first) = queue.priorities.first(now)
+            && let Some(first) = queue.priorities.next_turn(now, oldest.stale_at)
             && queue.requests.get(&first).is_some_and(is_candidate)
         {
             return queue.remove(first);

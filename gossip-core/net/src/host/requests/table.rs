@@ -78,7 +78,9 @@ impl SlotQueue {
 
     pub(crate) fn insert(&mut self, now: Instant, caller: WaiterId, request: NewRequest) {
         let timeout = request.timeout();
-        if self.is_overloaded(now, timeout) {
+        if let Some(oldest) = self.requests.values().next()
+            && now - oldest.began >= max_wait(timeout.min(oldest.timeout()))
+        {
             let began = request.began - Instant::ORIGIN;
             self.priorities.insert(now, began, caller, timeout);
         }
@@ -98,19 +100,20 @@ impl SlotQueue {
     /// after it. A new one still has its time, so the one with the best priority goes first, or else
     /// the newest. The old ones end without being sent.
     pub(crate) fn take_next(&mut self, now: Instant) -> Option<(WaiterId, NewRequest)> {
-        let caller = if let Some(caller) = self.priorities.first(now) {
+        let (first, oldest) = self.requests.first_key_value()?;
+        let stale_at = oldest.began + max_wait(oldest.timeout());
+        let caller = if let Some(caller) = self.priorities.next_turn(now, stale_at) {
             caller
-        } else if self.is_overloaded(now, Duration::MAX) {
+        } else if stale_at <= now {
             *self.requests.keys().next_back()?
         } else {
-            *self.requests.keys().next()?
+            *first
         };
         Some((caller, self.remove(caller)?))
     }
+}
 
-    /// Whether the oldest request has waited for a quarter of its timeout, or of this shorter one.
-    fn is_overloaded(&self, now: Instant, timeout: Duration) -> bool {
-        let oldest = self.requests.values().next();
-        oldest.is_some_and(|it| now - it.began >= part(it.timeout().min(timeout), 4))
-    }
+/// The wait from which a queue is too long for a request with this timeout.
+fn max_wait(timeout: Duration) -> Duration {
+    part(timeout, 4)
 }

@@ -377,7 +377,10 @@ impl SharedMap {
             let to = peer.receiver();
             // Batches would bring a backlog one window at a time, and without taking turns.
             let is_backlog = self.repair.exceeds_response(lacking.iter().copied());
+            // While a cluster starts, no member has a basis, so the peer would ignore those batches.
+            let is_ignored = !self.map.has_basis() && lacking.iter().any(|it| it.after == 0);
             !(is_backlog && self.takes_turns(peer))
+                && !is_ignored
                 && self
                     .repair
                     .send_missing(effects, &self.map, to, &lacking, bytes)
