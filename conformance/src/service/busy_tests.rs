@@ -58,6 +58,7 @@ fn a_wait_fails_if_continuous_writes_do_not_arrive() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_run_ends_with_the_writes_of_its_clients_on_every_node() {
     // The client writes during a partition of 500 ms, which changes no member's status.
     let input = [0, 1, 0, 6, 0, 1, 0, 1, 9, 3, 4];

@@ -121,6 +121,7 @@ fn with_waiting_newcomers(old: usize, all: usize) -> Cluster {
 
 /// The members that still have the old list ignore the newcomers, who then vote against them.
 #[test]
+#[ignore = "long"]
 fn a_wider_list_is_rolled_out_without_marking_a_member_down() {
     for (old, all) in [(2, 3), (5, 6), (3, 9)] {
         let mut cluster = with_waiting_newcomers(old, all);
@@ -151,6 +152,7 @@ fn a_crash_is_detected_while_a_wider_list_is_rolled_out() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_narrower_list_drops_a_member_until_it_is_admitted_again() {
     let mut by_range = Admission::everybody();
     by_range.allow_range("10.0.0.0/30".parse().unwrap());

@@ -35,6 +35,7 @@ fn heard(cluster: &Cluster, host: usize) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_newcomer_hears_only_what_was_sent_since_its_start_however_late_it_joins() {
     for omitted in PATHS {
         for unjoined in [Duration::ZERO, 20 * SECOND] {
@@ -54,6 +55,7 @@ fn a_newcomer_hears_only_what_was_sent_since_its_start_however_late_it_joins() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_quick_restart_repeats_and_loses_no_broadcast_on_links_with_delay() {
     for omitted in PATHS {
         for delay in [MILLI, 40 * MILLI, 250 * MILLI] {
@@ -91,6 +93,7 @@ fn the_age_of_a_broadcast_depends_on_its_senders_ttl_and_on_no_wall_clock() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_start_also_divides_the_broadcasts_of_a_sender_that_is_gone() {
     for end in [Cluster::crash, Cluster::restart, Cluster::leave] {
         let mut cluster = form(&[], MILLI);
@@ -196,6 +199,7 @@ fn a_process_that_sleeps_soon_after_its_start_hears_what_was_sent_meanwhile() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_broadcast_before_its_senders_join_is_not_repeated_under_clock_skew() {
     for (skewed, ahead_ms) in [(2, -20_000), (1, 20_000)] {
         for unjoined in [Duration::ZERO, 8 * SECOND] {
@@ -261,6 +265,7 @@ fn a_restart_repeats_no_broadcast_of_a_job_that_leaves_before_or_after_it() {
 
 /// The restarted nodes learn each other's tables before they learn of the job.
 #[test]
+#[ignore = "long"]
 fn seeds_that_restart_together_repeat_no_broadcast_of_a_job_that_has_left() {
     for (leaves_first, seed) in [true, false].into_iter().cycle().zip(0..10) {
         let options = Cluster::of(3).spare(1).seeds([0]).seed(seed);

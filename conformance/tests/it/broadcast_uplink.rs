@@ -88,6 +88,7 @@ impl Load {
 }
 
 #[test]
+#[ignore = "long"]
 fn broadcasts_that_fit_the_uplink_once_arrive_in_time() {
     let mut load = Load::behind_uplink(9, SECOND);
     load.offer(50, 12);
@@ -100,6 +101,7 @@ fn broadcasts_that_fit_the_uplink_once_arrive_in_time() {
 }
 
 #[test]
+#[ignore = "long"]
 fn broadcasts_beyond_the_uplink_are_refused() {
     let mut load = Load::behind_uplink(4, 50 * MILLI);
     load.offer(300, 12);
@@ -183,6 +185,7 @@ fn busy_pair() -> Load {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_restart_causes_no_refusal_and_delays_no_new_broadcast() {
     // A crashed host is silent, so it still counts as live when it returns.
     for (stop, seconds_down) in [Cluster::kill, Cluster::crash].into_iter().zip([1, 3]) {
@@ -200,6 +203,7 @@ fn a_restart_causes_no_refusal_and_delays_no_new_broadcast() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_majority_of_newcomers_causes_no_refusal() {
     let mut load = busy_pair();
     for number in 2..5 {

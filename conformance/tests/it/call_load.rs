@@ -49,6 +49,7 @@ fn start_outer_call(callers: &mut Callers, cluster: &mut Simulation, node: usize
 }
 
 #[test]
+#[ignore = "long"]
 fn a_burst_of_calls_whose_handlers_call_their_own_topic_succeeds() {
     for (nodes, calls, size) in [(1, 2000, 4), (2, 2000, 4), (2, 1200, 1100)] {
         let mut cluster = nested(nodes);
@@ -63,6 +64,7 @@ fn a_burst_of_calls_whose_handlers_call_their_own_topic_succeeds() {
 }
 
 #[test]
+#[ignore = "long"]
 fn nested_calls_proceed_while_other_calls_of_their_topic_keep_finishing() {
     let mut cluster = nested(1);
     let mut callers = Callers::default();
@@ -129,6 +131,7 @@ fn assert_useful(ended: &[Ended], served: &BTreeSet<u32>, min_answered: usize) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_plain_loop_with_twice_its_load_answers_in_time_and_refuses_the_rest() {
     let mut cluster = settle(Simulation::of(2).start(|_| async {}));
     let served = Rc::new(RefCell::new(BTreeSet::new()));
@@ -765,6 +768,7 @@ fn failed_fallbacks(cluster: &mut Simulation, owners: usize, rate: u32, seconds:
 }
 
 #[test]
+#[ignore = "long"]
 fn fallbacks_do_not_keep_servers_overloaded_after_a_spike() {
     for owners in [2, 3] {
         let mut cluster = settle(Simulation::of(4).start(|_| async {}));
@@ -813,6 +817,7 @@ fn a_slow_owner_is_passed_over_only_after_its_crash() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_call_with_a_fallback_sends_its_payload_no_more_often_than_another() {
     let [plain, with_fallback] = [1, 3].map(|owners| {
         let distant = Simulation::of(4).delay(Delay::uniform(50 * MILLI, 51 * MILLI));

@@ -136,6 +136,7 @@ fn a_call_that_arrives_just_in_time_over_a_long_link_ends_the_wait() {
 
 /// Node 0 has no seeds. Nodes 1 and 2 list it, and all others list node 3.
 #[test]
+#[ignore = "long"]
 fn a_seed_that_few_members_list_is_called_in_time() {
     let options = Cluster::of(50).seeds([0, 3]).each(|number, config| {
         let listed = match number {
@@ -174,6 +175,7 @@ fn a_seed_that_few_members_list_is_called_in_time() {
 
 /// Node 0 has no seeds, and only node 1 lists it.
 #[test]
+#[ignore = "long"]
 fn a_seed_is_called_in_time_just_after_a_scale_out_or_a_new_seed_list() {
     for (is_scale_out, seed) in [true, false].into_iter().cycle().zip(1..=6) {
         let options = Cluster::of(8).seed(seed).seeds([0, 2]);
@@ -223,6 +225,7 @@ fn exchange_rate(cluster: &mut Cluster) -> u64 {
 
 /// Each member has the duty for its predecessor, and each part of a partition has taken its own.
 #[test]
+#[ignore = "long"]
 fn duties_add_only_a_few_calls_to_a_seed_that_is_gone() {
     let options = Cluster::of(42).seeds(0..42).each(|number, config| {
         config.seeds = vec![config.seeds[0], config.seeds[number.saturating_sub(1)]];
@@ -240,6 +243,7 @@ fn duties_add_only_a_few_calls_to_a_seed_that_is_gone() {
 
 /// The seed has a new address, so the member that lists it has no record of it.
 #[test]
+#[ignore = "long"]
 fn a_member_that_has_just_joined_calls_a_seed_that_it_has_never_known() {
     for nodes in [12, 30] {
         let options = Cluster::of(nodes).seeds([0, nodes]);

@@ -74,6 +74,7 @@ fn assert_owners_answer(cluster: &mut Simulation, client: usize) {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_first_calls_of_a_node_reach_their_owners() {
     let mut cluster = servers();
     for _ in 0..20 {
@@ -86,6 +87,7 @@ fn the_first_calls_of_a_node_reach_their_owners() {
 }
 
 #[test]
+#[ignore = "long"]
 fn calls_reach_their_owners_if_the_seeds_answer_late() {
     let mut cluster = servers();
     for _ in 0..5 {
@@ -121,6 +123,7 @@ fn a_node_without_its_cluster_names_its_readiness_at_the_timeout() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_node_without_its_cluster_confirms_no_rollout() {
     let mut cluster = servers();
     let (node, schema) = (add_cut_off(&mut cluster), Key::new("schema").unwrap());
@@ -167,6 +170,7 @@ fn watches_of_the_members_that_are_up_begin_with_the_cluster() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_query_waits_for_its_targets_although_nothing_polls_it() {
     let mut cluster = servers();
     let node = add_cut_off(&mut cluster);
@@ -185,6 +189,7 @@ fn a_query_waits_for_its_targets_although_nothing_polls_it() {
 }
 
 #[test]
+#[ignore = "long"]
 fn waiting_queries_are_limited_and_end_when_dropped() {
     let mut cluster = servers();
     let node = add_cut_off(&mut cluster);
@@ -257,6 +262,7 @@ fn a_node_that_expects_more_members_reaches_only_itself() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_waits_end_when_the_node_leaves_or_stops() {
     for expected in [CommandError::Left, CommandError::Stopped] {
         let mut cluster = servers();

@@ -102,6 +102,7 @@ fn a_node_sees_crashes_and_leaves_of_members_whose_logs_it_refuses() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_node_refutes_a_vote_in_a_log_that_it_refuses() {
     let mut cluster = with_oversized_logs(4);
     // The judge votes first, so that this write does not void the vote against it.

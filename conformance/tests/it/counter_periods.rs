@@ -106,6 +106,7 @@ fn a_start_value_keeps_the_expiry_of_the_counter_that_it_replaces() {
 }
 
 #[test]
+#[ignore = "long"]
 fn deletes_of_other_keys_do_not_displace_the_delete_of_a_counter() {
     let options = Cluster::of(2).config(|config| config.max_map = 30_000);
     for others in ["values", "counters"] {
@@ -137,6 +138,7 @@ fn deletes_of_other_keys_do_not_displace_the_delete_of_a_counter() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_counter_with_a_ttl_is_folded_and_expires_as_a_whole() {
     let mut cluster = Cluster::of(2).disks(Durability::Synced).form();
     add(&mut cluster, 0, 1000, Some(10 * MINUTE));
@@ -157,6 +159,7 @@ fn a_counter_with_a_ttl_is_folded_and_expires_as_a_whole() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_delete_from_a_removed_node_spares_the_folded_increments_that_it_has_not_seen() {
     for ttl in [None, Some(MONTH)] {
         let options = Cluster::of(3).disks(Durability::Synced);
@@ -178,6 +181,7 @@ fn a_delete_from_a_removed_node_spares_the_folded_increments_that_it_has_not_see
 }
 
 #[test]
+#[ignore = "long"]
 fn a_restore_is_exact_when_a_host_returns_with_a_later_fold() {
     let options = Cluster::of(2).spare(1).disks(Durability::Synced);
     let options = options.config(|config| {
@@ -205,6 +209,7 @@ fn a_restore_is_exact_when_a_host_returns_with_a_later_fold() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_delete_keeps_the_receipts_of_a_restore_for_the_grace_period() {
     let options = Cluster::of(1).spare(1).config(|config| {
         config.remove_after = 3 * MINUTE;

@@ -38,6 +38,7 @@ fn with_racing_increment() -> Cluster {
 }
 
 #[test]
+#[ignore = "long"]
 fn no_delete_of_a_busy_counter_is_undone() {
     let mut cluster = Cluster::of(3).delay(Delay::constant(10 * MILLI)).form();
     for period in 0..20 {

@@ -295,6 +295,7 @@ fn a_gateway_that_crashes_after_losing_its_local_links_is_down_everywhere() {
 /// Each recovery of the gateway would also end the other member's turn as a bridge, and with it
 /// that member's evidence about the other datacenter.
 #[test]
+#[ignore = "long"]
 fn a_gateway_stays_down_for_its_only_local_member_while_their_link_is_broken() {
     Routes::each(|routes| {
         let options = Cluster::of(5).datacenters(&[2, 3]);
@@ -478,6 +479,7 @@ fn a_gateway_without_its_remote_link_does_not_renew_its_votes() {
 
 /// Only the gateways have voted against them, and their votes end with their processes.
 #[test]
+#[ignore = "long"]
 fn a_restarted_gateway_does_not_report_a_dead_datacenter_as_up() {
     Routes::each(|routes| {
         let cases: [(&[usize], &[usize], &[usize]); 4] = [
@@ -523,6 +525,7 @@ fn a_down_member_does_not_hide_its_datacenter_from_a_node_behind_a_gateway() {
 
 /// The gateway whose turn it is would have to forward the votes against itself.
 #[test]
+#[ignore = "long"]
 fn the_crash_of_a_gateway_is_pushed_to_other_datacenters_with_one_tree() {
     Routes::each(|routes| {
         for (seed, dead) in (1..=4).flat_map(|seed| [(seed, 0), (seed, 2)]) {

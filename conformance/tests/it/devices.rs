@@ -89,6 +89,7 @@ fn upgrade(cluster: &mut Cluster, full: &[usize]) {
 }
 
 #[test]
+#[ignore = "long"]
 fn idle_nodes_repair_the_map_although_all_their_neighbours_are_devices() {
     let mut cluster = Cluster::of(24).devices(0..24).form();
     let ring = cluster.ring();

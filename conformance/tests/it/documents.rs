@@ -303,6 +303,7 @@ fn every_file_in_the_architecture_page_exists() {
 }
 
 #[test]
+#[ignore = "long"]
 fn every_test_in_the_hostile_input_page_exists() {
     let page = read(&root().join("conformance/tests/hostile-input.md"));
     let sources = sources();

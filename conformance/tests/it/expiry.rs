@@ -236,6 +236,7 @@ fn cut_off_without_members(has_seed_names: bool) -> (Cluster, usize) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_node_that_has_refused_all_members_does_not_trust_its_own_restarts() {
     let (mut cluster, count) = cut_off_without_members(false);
     for _ in 0..70 {
@@ -250,6 +251,7 @@ fn a_node_that_has_refused_all_members_does_not_trust_its_own_restarts() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_node_that_has_refused_all_members_is_not_its_own_majority() {
     for has_seed_names in [false, true] {
         let (mut cluster, count) = cut_off_without_members(has_seed_names);
@@ -298,6 +300,7 @@ fn split_for_good(ttl: Duration) -> (Cluster, usize) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_minority_that_has_removed_the_others_stays_a_minority_after_restarts() {
     let (mut cluster, count) = split_for_good(30 * MINUTE);
     for _ in 0..3 {
@@ -315,6 +318,7 @@ fn a_minority_that_has_removed_the_others_stays_a_minority_after_restarts() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_cluster_that_has_shrunk_frees_expired_values_although_it_keeps_restarting() {
     let (mut cluster, count) = split_for_good(5 * MINUTE);
     (0..3).for_each(|node| cluster.crash(node));
@@ -331,6 +335,7 @@ fn a_cluster_that_has_shrunk_frees_expired_values_although_it_keeps_restarting()
 }
 
 #[test]
+#[ignore = "long"]
 fn clockless_devices_delay_the_erasure_after_a_restart_by_at_most_the_ttl() {
     let options = Cluster::of(3).spare(6).seeds([0, 1, 2]).devices(3..9);
     let options = options.disks(Durability::Synced);

@@ -46,6 +46,7 @@ fn a_value_is_hidden_in_the_millisecond_of_its_expiry() {
 }
 
 #[test]
+#[ignore = "long"]
 fn one_clock_within_the_skew_changes_no_ttl() {
     for ahead_ms in [25_000, -25_000] {
         let mut cluster = Cluster::of(3).form();
@@ -92,6 +93,7 @@ fn assert_ttl_is_exact(cluster: &mut Cluster, after_writes: impl FnOnce(&mut Clu
 }
 
 #[test]
+#[ignore = "long"]
 fn old_clock_samples_after_a_pause_or_a_sleep_change_no_ttl() {
     for stop in [Cluster::pause, Cluster::sleep] {
         for (nodes, delay) in [(3, 1), (3, 500), (3, 4000), (7, 500), (7, 1500)] {
@@ -112,6 +114,7 @@ fn old_clock_samples_after_a_pause_or_a_sleep_change_no_ttl() {
 
 /// The samples from before the sleep make its clock seem even faster.
 #[test]
+#[ignore = "long"]
 fn the_sleep_of_a_host_with_a_fast_clock_shortens_no_ttl() {
     let mut cluster = Cluster::of(7).form();
     cluster.set_clock(1, 10_000);
@@ -145,6 +148,7 @@ fn a_slow_peer_shortens_no_ttl_while_the_other_one_restarts() {
 }
 
 #[test]
+#[ignore = "long"]
 fn nodes_with_different_clocks_agree_on_a_ttl() {
     let offsets: [&[i64]; 5] = [
         &[10, 0, -12],
@@ -199,6 +203,7 @@ fn an_increment_after_the_delete_of_a_text_is_no_conflict() {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_expired_value_wins_over_an_older_one_although_its_holders_have_restarted() {
     for is_together in [false, true] {
         let mut cluster = with_stores(3);
@@ -234,6 +239,7 @@ fn a_lease_that_is_taken_after_its_expiry_is_no_conflict() {
 }
 
 #[test]
+#[ignore = "long"]
 fn values_are_erased_within_an_hour_although_no_process_outlives_their_ttl() {
     for (nodes, uptime) in [(1, 25 * MINUTE), (3, 3 * MINUTE)] {
         let mut cluster = with_stores(nodes);
@@ -252,6 +258,7 @@ fn values_are_erased_within_an_hour_although_no_process_outlives_their_ttl() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_node_that_meets_no_peer_does_not_erase_by_a_doubtful_clock() {
     const DAY_MS: i64 = 24 * 3_600_000;
     // Its clock jumps while it runs, or it restarts with that clock and its seed does not answer.
@@ -292,6 +299,7 @@ fn a_slow_clock_stays_corrected_through_a_pause_or_a_partition() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_link_that_is_slow_for_a_while_shortens_no_ttl() {
     // The last slow datagrams arrive after the link has recovered.
     for since_recovery in [0, 1000, 2000, 3000].map(|it| it * MILLI) {
@@ -309,6 +317,7 @@ fn a_link_that_is_slow_for_a_while_shortens_no_ttl() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_link_that_stays_slow_backdates_no_write() {
     for (delay_ms, is_slow_from_start) in [(2500, false), (2500, true), (600, false), (600, true)] {
         let delay = Delay::constant(delay_ms * MILLI);
@@ -333,6 +342,7 @@ fn a_link_that_stays_slow_backdates_no_write() {
 }
 
 #[test]
+#[ignore = "long"]
 fn no_expired_counter_returns_beside_a_slow_clock_while_the_third_node_is_away() {
     for is_partition in [false, true] {
         let mut cluster = Cluster::of(3).form();
@@ -358,6 +368,7 @@ fn no_expired_counter_returns_beside_a_slow_clock_while_the_third_node_is_away()
 }
 
 #[test]
+#[ignore = "long"]
 fn a_fast_clock_is_corrected_in_a_cluster_with_writes() {
     for nodes in [3, 8] {
         let mut cluster = Cluster::of(nodes).form();
@@ -372,6 +383,7 @@ fn a_fast_clock_is_corrected_in_a_cluster_with_writes() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_restarted_node_knows_the_time_of_the_cluster_once_it_is_ready() {
     for nodes in [3, 5, 30] {
         for ahead_ms in [25_000, -25_000] {
@@ -392,6 +404,7 @@ fn a_restarted_node_knows_the_time_of_the_cluster_once_it_is_ready() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_restarted_seed_that_its_peers_call_knows_their_time_once_it_is_ready() {
     for seed in 0..6 {
         let options = Cluster::of(5).seed(seed).disks(Durability::Synced);
@@ -415,6 +428,7 @@ fn a_restarted_seed_that_its_peers_call_knows_their_time_once_it_is_ready() {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_expired_winner_hides_an_older_value_throughout_a_heal() {
     for seed in 0..20 {
         let mut cluster = Cluster::of(4).seed(seed).form();
@@ -462,6 +476,7 @@ fn assert_heal_shows_no_value(mut cluster: Cluster) {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_expired_winner_is_kept_until_its_holder_knows_who_is_away() {
     // The holder is paused before it has noticed the partition.
     let mut cluster = Cluster::of(3).form();
@@ -503,6 +518,7 @@ fn an_expired_winner_is_kept_until_its_holder_knows_who_is_away() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_newcomer_does_not_stand_in_for_a_stored_member_that_is_away() {
     let mut cluster = Cluster::of(3).spare(1).disks(Durability::Synced).form();
     cluster.cut_off([2]);
@@ -588,6 +604,7 @@ fn a_link_that_hides_the_time_of_the_cluster_delays_readiness_only_for_a_while()
 }
 
 #[test]
+#[ignore = "long"]
 fn a_step_of_one_clock_soon_changes_no_ttl() {
     for step_ms in [-25_000, 25_000] {
         let mut cluster = Cluster::of(20).form();
@@ -613,6 +630,7 @@ fn a_step_of_all_clocks_changes_no_later_ttl() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_node_that_reads_its_datagrams_late_keeps_its_right_clock() {
     for is_throttled in [false, true] {
         let mut cluster = Cluster::of(5).form();
@@ -638,6 +656,7 @@ fn a_node_that_reads_its_datagrams_late_keeps_its_right_clock() {
 }
 
 #[test]
+#[ignore = "long"]
 fn two_nodes_agree_on_a_ttl_although_only_one_has_known_a_majority() {
     for restarted in [1, 2] {
         let mut cluster = Cluster::of(3).seeds(0..3).form();
@@ -666,6 +685,7 @@ fn a_fast_clock_changes_no_ttl_of_its_only_peer() {
 }
 
 #[test]
+#[ignore = "long"]
 fn no_lease_ends_early_while_the_third_node_comes_and_goes() {
     type Step = fn(&mut Cluster, u32);
     let scenarios: [(&str, Step); 4] = [
@@ -729,6 +749,7 @@ fn a_put_replaces_a_counter_of_several_nodes() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_leases_of_a_slow_node_reach_its_peer_while_they_change_their_clocks() {
     for (later, earlier) in [(0, -25_000), (12_000, -12_000)] {
         for seed in 0..4 {

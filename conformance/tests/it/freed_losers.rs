@@ -38,6 +38,7 @@ fn assert_replaced_value_is_no_conflict(mut cluster: Cluster, loser: usize, ttl:
 }
 
 #[test]
+#[ignore = "long"]
 fn a_value_that_the_later_of_two_losers_has_replaced_is_no_conflict() {
     let mut cluster = Cluster::of(7).form();
     cluster.cut_off([0]);
@@ -52,6 +53,7 @@ fn a_value_that_a_loser_of_another_writer_has_replaced_is_no_conflict() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_later_value_that_a_loser_with_a_ttl_has_replaced_is_no_conflict() {
     let mut cluster = Cluster::of(7).form();
     cluster.set_clock(1, 30_000);

@@ -75,6 +75,7 @@ impl Servers {
 }
 
 #[test]
+#[ignore = "long"]
 fn every_size_is_served_once_and_intact_despite_loss_copies_and_reordering() {
     let sizes = [4, 1024, 1025, 1300, 1400, 2000, 64_000, MAX_MAP_VALUE];
     let mut servers = Servers::start(Simulation::of(2), 0);
@@ -159,6 +160,7 @@ fn large_calls_on_a_slow_link_delay_neither_heartbeats_nor_smaller_calls() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_link_that_is_too_slow_completes_some_calls_and_fails_the_rest_as_safe_to_retry() {
     let mut servers = Servers::start(Simulation::of(2), 4);
     servers.limit_bandwidth(200_000);
@@ -211,6 +213,7 @@ fn a_large_request_that_may_have_been_served_is_not_safe_to_retry() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_call_resumes_after_a_pause_has_ended_its_flow() {
     for (topic, size, paused, after) in [
         ("echo", 300_000, 1, 100),
@@ -403,6 +406,7 @@ fn a_small_answer_does_not_wait_for_all_large_ones_of_its_topic() {
 }
 
 #[test]
+#[ignore = "long"]
 fn cancelled_calls_hold_nothing_on_their_server() {
     for (topic, size) in [("echo", MAX_MAP_VALUE), ("get", 4)] {
         let mut servers = Servers::start(Simulation::of(2), MAX_MAP_VALUE);

@@ -81,6 +81,7 @@ fn a_newcomer_fetches_the_map() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_leave_hands_over_the_map() {
     compare(3, &[&[0]], |cluster| {
         put_many(cluster, 20, 100_000);

@@ -159,6 +159,7 @@ fn a_crash_leaves_only_the_sent_requests_in_doubt() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_request_waits_for_a_slot_in_order_and_until_its_timeout() {
     let mut pair = Pair::new(|number| (number >= MAX_QUERIES).then(Vec::new));
     // Without receipts, only a timeout frees a slot.
@@ -188,6 +189,7 @@ fn a_request_waits_for_a_slot_in_order_and_until_its_timeout() {
 
 /// A round trip of 200 ms lets the slots carry 1,280 requests a second, and 2,000 are offered.
 #[test]
+#[ignore = "long"]
 fn more_requests_than_the_slots_carry_fail_unsent_and_the_rest_succeed() {
     let mut pair = Pair::new(|_| Some(Vec::new()));
     let delay = Delay::uniform(100 * MILLI, 100 * MILLI);

@@ -78,6 +78,7 @@ fn a_refused_request_or_message_yields_once() {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_overloaded_handler_keeps_answering() {
     let answered = load::goodput(2 * load::CAPACITY, 2, 2);
     assert!(answered >= 0.8 * f64::from(load::CAPACITY), "{answered}");

@@ -56,6 +56,7 @@ fn load(cluster: &mut Simulation, calls: u32) -> BTreeMap<String, u32> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_restarted_server_is_in_no_ring_before_it_is_warm_although_it_has_a_store() {
     for is_graceful in [true, false] {
         let mut cluster = Simulation::of(3).disks(Durability::Synced).start(serve);
@@ -141,6 +142,7 @@ fn a_caller_that_keeps_pausing_for_longer_than_it_runs_still_calls() {
 }
 
 #[test]
+#[ignore = "long"]
 fn no_call_fails_if_its_caller_was_paused_while_a_server_left() {
     for seed in 1..=8 {
         let mut cluster = with_patient_caller(seed);
@@ -164,6 +166,7 @@ fn no_call_fails_if_its_caller_was_paused_while_a_server_left() {
 }
 
 #[test]
+#[ignore = "long"]
 fn no_call_fails_if_its_busy_caller_was_paused_before_it_could_send() {
     for seed in 1..=4 {
         let mut cluster = with_patient_caller(seed);
@@ -372,6 +375,7 @@ fn invalid_topics_and_documents_are_refused_at_once() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_current_value_follows_peers_and_shows_own_writes_at_once() {
     let mut cluster = idle(3);
     let (node, peer) = (cluster.handle(0), cluster.handle(2));

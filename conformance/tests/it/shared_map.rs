@@ -386,6 +386,7 @@ fn a_pull_only_node_catches_up_however_many_frontiers_it_must_list() {
 
 /// The nearest peer answers first in every round, and always has new writes.
 #[test]
+#[ignore = "long"]
 fn without_pushes_the_writes_of_distant_members_are_fetched_while_near_ones_keep_writing() {
     let interval = 100 * MILLI;
     for (mode, seed) in [Mode::Pull, Mode::Push, Mode::PushPull]
@@ -419,6 +420,7 @@ fn without_pushes_the_writes_of_distant_members_are_fetched_while_near_ones_keep
 }
 
 #[test]
+#[ignore = "long"]
 fn a_delta_that_begins_after_another_has_brought_its_writes_is_cancelled() {
     for seed in 1..=4 {
         let options = Cluster::of(3)

@@ -260,6 +260,7 @@ fn a_node_that_cannot_receive_stops_proving_that_it_can() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_member_that_receives_nothing_for_four_seconds_stays_up() {
     let late = Effect::Delay(Delay::constant(4 * SECOND));
     for (count, effect) in [

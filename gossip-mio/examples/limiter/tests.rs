@@ -57,6 +57,7 @@ fn restart_under_load(cluster: &mut Cluster, node: usize) {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_count_survives_restarts_a_partition_and_a_new_node() {
     assert_repeats(|| {
         let mut cluster = cluster();

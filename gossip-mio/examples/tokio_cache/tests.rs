@@ -103,6 +103,7 @@ fn copies(cluster: &Simulation<Cache>, key: usize) -> usize {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_rolling_restart_fails_no_call_and_keeps_two_copies() {
     let mut test = Test::start();
     for node in 0..4 {
@@ -164,6 +165,7 @@ fn a_new_node_has_its_documents_before_it_takes_calls() {
 }
 
 #[test]
+#[ignore = "long"]
 fn nodes_that_start_together_serve_no_key_that_they_lack() {
     let mut test = Test::start();
     for _ in 0..8 {
@@ -186,6 +188,7 @@ fn nodes_that_start_together_serve_no_key_that_they_lack() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_read_whose_ring_is_outdated_finds_the_document() {
     let mut test = Test::start();
     let (cache, expected) = (test.cluster.service(0), test.written.clone());

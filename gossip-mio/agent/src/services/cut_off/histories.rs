@@ -40,9 +40,9 @@ enum Step {
     PassRemoveAfter,
 }
 
-/// `LIST_SEEDS=FIRST..END` selects other histories. CI runs more, in its optimised build.
+/// `LIST_SEEDS=FIRST..END` selects other histories.
 pub(super) fn seeds() -> Range<u64> {
-    let range = env::var("LIST_SEEDS").unwrap_or_else(|_| "0..2".to_owned());
+    let range = env::var("LIST_SEEDS").unwrap_or_else(|_| "0..24".to_owned());
     let (first, end) = range.split_once("..").unwrap();
     first.parse().unwrap()..end.parse().unwrap()
 }
@@ -361,6 +361,7 @@ impl History {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_pool_that_has_failed_open_drops_a_member_that_is_no_longer_admitted() {
     let mut histories = (0..).map(|seed| History::new(seed, &mut Dice(seed)));
     let mut history = histories.find(|it| it.model.near.len() >= 3).unwrap();
@@ -391,6 +392,7 @@ fn a_pool_fails_open_with_the_members_of_every_loss() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_pool_fails_open_again_after_a_backend_has_returned_for_a_while() {
     for backends in [2, 3, 6] {
         let mut history = History::with_backends(2, backends);
@@ -402,6 +404,7 @@ fn a_pool_fails_open_again_after_a_backend_has_returned_for_a_while() {
 }
 
 #[test]
+#[ignore = "long"]
 fn removed_backends_are_listed_only_if_the_pool_has_no_other_lost_member() {
     let mut history = History::with_backends(2, 6);
     history.run(Step::Crash((4..8).collect()));
@@ -419,6 +422,7 @@ fn removed_backends_are_listed_only_if_the_pool_has_no_other_lost_member() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_restart_before_the_removal_brings_no_removed_backend_back() {
     let mut history = History::with_backends(2, 6);
     history.run(Step::Crash((4..8).collect()));
@@ -431,6 +435,7 @@ fn a_restart_before_the_removal_brings_no_removed_backend_back() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_pool_of_removed_backends_does_not_shrink_while_they_return() {
     let mut history = History::with_backends(3, 4);
     history.run(Step::Cut((3..7).collect()));
@@ -447,6 +452,7 @@ fn a_pool_of_removed_backends_does_not_shrink_while_they_return() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_pool_that_was_emptied_on_purpose_ignores_the_loss_of_other_members() {
     for (step, other) in [
         (Step::Leave(3), 2),
@@ -462,6 +468,7 @@ fn a_pool_that_was_emptied_on_purpose_ignores_the_loss_of_other_members() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_backend_that_left_earlier_does_not_keep_a_pool_from_failing_open() {
     let mut history = History::with_backends(3, 7);
     history.run(Step::Cut((5..10).collect()));
@@ -477,6 +484,7 @@ fn a_backend_that_left_earlier_does_not_keep_a_pool_from_failing_open() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_pool_stays_open_when_its_latest_loss_is_forgotten_or_returns_drained() {
     for steps in [
         vec![Step::Forget(4)],
@@ -498,6 +506,7 @@ fn a_pool_stays_open_when_its_latest_loss_is_forgotten_or_returns_drained() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_minority_ends_once_more_members_are_up_than_before_it() {
     let mut history = History::with_backends(5, 2);
     (1..5).for_each(|it| history.run(Step::Leave(it)));
@@ -524,6 +533,7 @@ fn a_stall_does_not_bring_back_a_backend_that_has_just_crashed() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_visitor_never_empties_a_pool() {
     let mut history = History::with_backends(3, 2);
     history.run(Step::Leave(2));
@@ -585,6 +595,7 @@ fn the_separate_losses_that_release_0_8_saved_are_merged() {
 }
 
 #[test]
+#[ignore = "long"]
 fn pools_follow_every_change_and_fail_open_only_if_a_loss_emptied_them() {
     let mut open_pools = 0;
     for seed in seeds() {

@@ -247,6 +247,7 @@ impl History {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_majority_keeps_a_remote_backend_through_the_heal_and_drops_a_dead_one() {
     for position in [0, GATEWAYS] {
         let mut history = History::new(0, &[5, 4], true, position);
@@ -267,6 +268,7 @@ fn a_majority_keeps_a_remote_backend_through_the_heal_and_drops_a_dead_one() {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_operator_can_drop_the_members_of_an_unreachable_site() {
     let mut history = History::new(0, &[5, 4], true, GATEWAYS);
     history.run(Step::Cut(1));
@@ -283,6 +285,7 @@ fn an_operator_can_drop_the_members_of_an_unreachable_site() {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_outage_does_not_refill_a_pool_whose_backends_have_just_died() {
     for sizes in [[7, 4], [3, 4]] {
         let mut history = History::new(0, &sizes, true, GATEWAYS);
@@ -296,6 +299,7 @@ fn an_outage_does_not_refill_a_pool_whose_backends_have_just_died() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_store_from_an_earlier_outage_does_not_hide_newer_backends() {
     let mut history = History::new(0, &[5, 4], true, GATEWAYS);
     history.run(Step::Leave(7));
@@ -309,6 +313,7 @@ fn a_store_from_an_earlier_outage_does_not_hide_newer_backends() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_new_agent_lists_no_dead_backend_of_a_reachable_site() {
     let mut history = History::new(0, &[4, 32], true, GATEWAYS);
     for backend in history.backends.clone().into_iter().skip(6) {
@@ -323,6 +328,7 @@ fn a_new_agent_lists_no_dead_backend_of_a_reachable_site() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_pool_keeps_the_backends_that_were_up_just_before_an_outage() {
     let mut outages_after_deaths = 0;
     for seed in seeds() {
