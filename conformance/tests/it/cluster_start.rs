@@ -71,7 +71,9 @@ fn a_write_from_before_the_first_contact_spreads_during_the_wait() {
     cluster.pass(4 * SECOND);
     cluster.crash(0);
     cluster.until(30 * SECOND, are_ready(&[1, 2]));
-    cluster.assert_all_read("limit", &["500"]);
+    for number in 1..3 {
+        assert_eq!(cluster.read(number, "limit"), ["500"]);
+    }
 }
 
 #[test]

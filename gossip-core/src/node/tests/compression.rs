@@ -159,7 +159,8 @@ fn incompressible_data_suspends_compression_for_a_while() {
 
 #[test]
 fn a_repair_response_is_compressed() {
-    let mut nodes = pair([On; 2]);
+    // Until a cluster has started, the beginning of a log travels as a delta.
+    let mut nodes = pair_with([On; 2], |config| config.bootstrap = true);
     (0..18).for_each(|n| put(&mut nodes[0], n, document(n)));
     play(&mut nodes[..1], 3000, 3010);
     put(&mut nodes[0], 18, document(18));
